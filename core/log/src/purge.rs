@@ -10,6 +10,8 @@ use stead_event::{Body, EventError, Ipld, Position, Tenant, Via};
 pub const MODULE: &str = "resources";
 /// The event's kind.
 pub const KIND: &str = "tenant-purged";
+/// The event's subject.
+pub const SUBJECT: &str = "/tenants";
 
 /// Ends a tenant's closed log, and removes a limited number of its rows. A large tenant needs several.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +34,7 @@ impl Purge {
             deletes: false,
             expect: Vec::new(),
             kind: KIND.to_owned(),
-            subject: "/tenants".to_owned(),
+            subject: SUBJECT.to_owned(),
             via: Via::default(),
         };
         Ok(envelope.into_ext(MODULE)?.into())

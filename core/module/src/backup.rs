@@ -5,7 +5,9 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::time::Duration;
 use stead_block::{BlockStore, ReadGuard};
-use stead_event::{Cid, cids};
+use stead_event::{Cid, Timestamp, cids};
+use stead_objects::ReadContext;
+use stead_view::{Names, ViewError};
 use tokio::time::Instant;
 
 /// A service that moves a module's recent writes into the log and blocks, which are all that a backup copies.
@@ -13,7 +15,10 @@ use tokio::time::Instant;
 pub struct BeforeBackup(pub Box<dyn Fn() -> BoxFuture<'static, Vec<String>> + Send + Sync>);
 
 /// The declaration of a module that makes backups: it reads the time of the last complete one.
-pub struct LastBackup(pub fn(&stead_objects::ReadContext) -> Option<stead_event::Timestamp>);
+pub struct LastBackup(pub fn(&ReadContext) -> Option<Timestamp>);
+
+/// A service that names the backups which have run since a time, and may thus hold what was stored then.
+pub struct BackupsSince(pub Box<dyn Fn(Timestamp) -> Result<Vec<String>, Failure> + Send + Sync>);
 
 /// The core's service that applies all committed events, and starts the modules of every tenant.
 pub struct CatchUp(pub Box<dyn Fn() -> BoxFuture<'static, Result<(), Failure>> + Send + Sync>);
@@ -55,6 +60,16 @@ pub async fn prepare(registry: &Registry) -> Vec<(String, Cid)> {
         (name, cid)
     };
     missing.into_iter().map(absent).collect()
+}
+
+/// Takes the snapshot that a backup copies. The guard keeps what is rewritten, discarded or erased in the meantime.
+pub fn guarded_snapshot(context: &ReadContext) -> Result<(Names, ReadGuard), ViewError> {
+    let guard = context.store.guard([]);
+    context.views.released_roots().guard_erased(&guard);
+
+    let names = context.views.names()?;
+    guard.add(crate::bucket_history::backup_roots(&names)?);
+    Ok((names, guard))
 }
 
 /// A service that protects the volumes and databases which another process is backing up.

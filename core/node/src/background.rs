@@ -56,6 +56,7 @@ pub(super) fn spawn(ambient: &Ambient, operations: Arc<NodeState>) {
     crate::disks::spawn(ambient, operations.clone());
     super::health::spawn(ambient, &operations);
     scrub::spawn(ambient, operations.clone());
+    crate::last_backup::provide_directories(&operations);
     ambient.until_stopped("reclaim", collect::Reclaimer::start(&operations).run());
     ambient.until_stopped("gc", async move { collect::run_scheduled(&operations).await });
 }

@@ -173,13 +173,10 @@ impl Source for LocalSource {
     fn begin(&mut self) -> Result<BTreeMap<Tenant, ChainHead>, BackupError> {
         self.catch_up()?;
         // One read transaction provides both the heads and the roots.
-        let names = self.context.views.names().map_err(source_error)?;
+        let (names, guard) = stead_module::backup::guarded_snapshot(&self.context).map_err(source_error)?;
         module_state::require_roots(&names, "backup")
             .map_err(|failure| BackupError::Source(failure.into()))?;
-        self.guard = self
-            .context
-            .store
-            .guard(stead_module::bucket_history::backup_roots(&names).map_err(source_error)?);
+        self.guard = guard;
         let heads = names.heads().map_err(source_error)?;
         let missing =
             self.missing.clone().into_iter().map(|(name, cid)| Ok(Root { cid, name, partial: false }));

@@ -7,9 +7,12 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use stead_client::wire::{Check, LastBackup};
 use stead_event::Timestamp;
+use stead_module::Failure;
 use stead_module::api::ApiError;
+use stead_module::backup::BackupsSince;
 use stead_module::resources::{Stage, View};
 use stead_module::text::{count, moment, size};
 
@@ -31,6 +34,16 @@ fn load(data: &Path) -> Option<Record> {
 /// Whether the node in `data` has written a backup to one of `paths`.
 pub(super) fn has_used(data: &Path, paths: &[String]) -> bool {
     load(data).is_some_and(|record| paths.iter().any(|path| record.paths.contains(path)))
+}
+
+/// Provides the backup directories of this node. It records only the time of the last backup to any of them.
+pub(super) fn provide_directories(node: &NodeState) {
+    let data = node.data.clone();
+    let directories = move |time: Timestamp| -> Result<Vec<String>, Failure> {
+        let record = load(&data).filter(|record| record.last.at >= time);
+        Ok(record.map(|record| Vec::from_iter(record.paths)).unwrap_or_default())
+    };
+    node.registry.provide(crate::CORE, Arc::new(BackupsSince(Box::new(directories))));
 }
 
 pub(super) fn record(node: &NodeState, mut last: LastBackup) -> io::Result<()> {

@@ -34,15 +34,17 @@ pub(super) fn compact_percent(options: &wire::Collect) -> u8 {
     }
 }
 
-/// Removes the WAL's copies of deleted objects. After a failure they remain until its segment is full.
-pub(super) async fn erase_wal(raft: &stead_cluster::RaftLog) {
-    match raft.erase_wal().await {
+/// Removes the WAL's copies of deleted objects. Returns false if they remain until its segment is full.
+pub(super) async fn erase_wal(raft: &stead_cluster::RaftLog) -> bool {
+    let erased = raft.erase_wal().await;
+    match &erased {
         Ok(true) => {}
         Ok(false) => {
             tracing::info!("a member still needs the write-ahead log; a later checkpoint removes it")
         }
         Err(error) => tracing::warn!(%error, "cannot remove deleted content from the write-ahead log"),
     }
+    matches!(erased, Ok(true))
 }
 
 /// Drops the discardable data of all modules and tenants. Returns whether there was any.

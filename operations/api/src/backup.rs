@@ -68,9 +68,9 @@ async fn state(
     shared.node().check_backup_keys()?;
     let missing = stead_module::backup::prepare(shared.api.registry()).await.into_iter();
     let missing = missing.map(|(name, cid)| BackupLine::Root { cid: cid.to_string(), name, partial: false });
-    let views = &shared.context().views;
     // One read transaction provides both the heads and the roots.
-    let names = Arc::new(views.names()?);
+    let (names, guard) = stead_module::backup::guarded_snapshot(shared.context())?;
+    let names = Arc::new(names);
     if let Some(reason) = names.unknown_roots()? {
         return Err(ApiError::new(
             StatusCode::CONFLICT,
@@ -78,7 +78,7 @@ async fn state(
             format!("backup refused: {reason}"),
         ));
     }
-    lease(&shared).acquire(shared.context().store.guard(stead_module::bucket_history::backup_roots(&names)?));
+    lease(&shared).acquire(guard);
     let mut heads = Vec::new();
     for (tenant, head) in names.heads()? {
         heads.extend(head.cid.map(|cid| (tenant.to_string(), head.seq, cid.to_string())));

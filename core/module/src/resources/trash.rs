@@ -12,6 +12,8 @@ use stead_event::Timestamp;
 
 /// The subject of the events that add and remove entries. `core/cluster/src/reserve.rs` admits it on a full disk.
 pub const SUBJECT: &str = "/trash";
+/// Replaces [`SUBJECT`] for an erasure of files that are in an external store, whose packs GC must then rewrite.
+pub const STORES_SUBJECT: &str = "/trash/stores";
 /// The name of the table of [`Contents`], whose keys are `KIND/NAME@ID`.
 pub const CONTENTS: &str = "trash-contents";
 const ENTRIES: Table<Entry> = Table::new("trash");

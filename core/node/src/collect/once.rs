@@ -1,12 +1,13 @@
 //! One GC run: prunes expired history, and frees unreferenced blocks.
 
+use super::erasure::{self, Progress};
 use crate::due::until;
 use crate::state::NodeState;
 use crate::{module_state, overview, reclaim, root};
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_block::{BlockError, CollectOptions, InUse, RequiredCopy};
+use stead_block::{BlockError, CollectOptions, CollectReport, InUse, RequiredCopy, WriteGuard};
 use stead_client::wire;
 use stead_event::{Cid, Timestamp};
 use stead_module::api::ApiError;
@@ -14,18 +15,31 @@ use stead_module::resources::trash::Trash;
 use stead_objects::stores::{DataPlacement, StoreCollection};
 use stead_objects::{ReadContext, WriteContext};
 use stead_runtime::blocking;
-use stead_view::published::Index;
 
 /// Block ages are whole seconds. If a peer stored a block just before a GC run, repair cannot tell it from a block that
 /// was stored again afterwards, and fetches it back. A run without a grace period first waits this long.
 const AGE_RESOLUTION: Duration = Duration::from_secs(3);
 
+/// The result of the part of a run that covers this node's disks.
+struct OnDisks {
+    result: wire::Collected,
+    /// The time before which history counts as garbage.
+    since: Timestamp,
+    erasure: Progress,
+}
+
 /// Collects on a running node, and then in the external stores.
 pub(crate) async fn run(node: &NodeState, options: wire::Collect) -> Result<wire::Collected, ApiError> {
-    let compact_percent = reclaim::compact_percent(&options);
+    let mut compact_percent = reclaim::compact_percent(&options);
     let grace_secs = options.grace_secs.unwrap_or(node.live.now().gc.grace().as_secs());
-    let (mut result, since) = on_disks(node, options).await?;
+    let OnDisks { mut result, since, mut erasure } = on_disks(node, options).await?;
     if let Some(stores) = node.read.stores() {
+        let mut completes_erasure = false;
+        if erasure.is_pending_in_stores() {
+            // The packs of a store cannot be wiped in place.
+            compact_percent = 0;
+            completes_erasure = !result.dry_run && !erasure::has_readers(node).await?;
+        }
         let report = stores
             .collect(StoreCollection { since, grace_secs, compact_percent, dry_run: result.dry_run })
             .await?;
@@ -34,6 +48,9 @@ pub(crate) async fn run(node: &NodeState, options: wire::Collect) -> Result<wire
         result.packs_removed += report.packs_removed;
         result.freed_bytes += report.freed_bytes;
         result.unreadable = result.unreadable.max(report.unreadable);
+        if completes_erasure {
+            erasure.complete_in_stores(node).await;
+        }
     }
     overview::collected(node, &result);
     Ok(result)
@@ -47,16 +64,12 @@ pub(crate) async fn run_as_member(
     if node.running()?.write.is_leader() {
         return run(node, options).await;
     }
-    let (result, _) = on_disks(node, options).await?;
+    let result = on_disks(node, options).await?.result;
     overview::collected(node, &result);
     Ok(result)
 }
 
-/// Also returns the time before which history counts as garbage.
-async fn on_disks(
-    node: &NodeState,
-    options: wire::Collect,
-) -> Result<(wire::Collected, Timestamp), ApiError> {
+async fn on_disks(node: &NodeState, options: wire::Collect) -> Result<OnDisks, ApiError> {
     let running = node.running()?;
     let settings = node.live.now();
     let grace = options.grace_secs.map_or(settings.gc.grace(), Duration::from_secs);
@@ -104,45 +117,35 @@ async fn on_disks(
         tracing::warn!(%error, "cannot purge a deleted tenant");
     }
     let pruned = !options.dry_run && prune(node, &running.write, before).await?;
-    let (read, absent) = (node.read.clone(), absent(node).await?);
-    // The grace period covers the writers of all members, so only readers matter here. They yield if there is none.
-    // A reader on a member that does not report may fail with an error, but no data is lost.
-    let mut in_use = InUse::default();
-    if !grace.is_zero() {
-        let (reported, unknown) = super::in_use::gather(&running.host).await;
-        if let Some(error) = unknown {
-            tracing::warn!(error, "garbage collection cannot protect the readers of one member");
-        }
-        in_use.trees = reported.trees;
+
+    let mut erasure = Progress::read(node)?;
+    let is_erasing = !options.dry_run && (erasure.is_pending() || options.retention_secs == Some(0));
+    let mut is_erased = is_erasing && erasure::erase_derived(node).await;
+    if is_erasing && !grace.is_zero() {
+        erasure::delete_recent_blocks(node).await;
     }
+
     let (grace, verify_clock) = block_grace(node, Some(grace.max(uploading)));
     let how = CollectOptions {
         grace,
-        absent,
+        absent: absent(node).await?,
         dry_run: options.dry_run,
         compact_percent: reclaim::compact_percent(&options),
+        wipe: erasure.must_wipe(),
+        released_are_erased: false,
     };
-    let placement = node.read.stores().map(|stores| stores.placement()).transpose()?.flatten();
-    let report = blocking(move || {
-        let placement = placement.as_deref();
-        let keep = || {
-            let jumped = verify_clock().err().map(Err);
-            (jumped.into_iter().chain(all_roots(&read, before, placement)), in_use)
-        };
-        let holds = |id, key: &stead_block::backend::Key| {
-            placement.map_or(Ok(false), |placement| placement.holds(id, key, read.store.contains(&key.cid())))
-        };
-        read.store.reclaim(Some(new_writes), &[], keep, &holds, how)
-    })
-    .await
-    .map_err(stead_objects::ObjectError::from)?;
-    if !options.dry_run && (report.deleted > 0 || options.grace_secs == Some(0)) && node.read.space.admits(0)
-    {
-        reclaim::erase_wal(&running.raft).await;
-    }
+    let report = sweep(node, new_writes, before, how, verify_clock).await?;
+
     if !options.dry_run {
-        super::purge::compact_views(node, options.retention_secs == Some(0)).await;
+        if is_erasing || report.deleted > 0 || options.grace_secs == Some(0) {
+            is_erased &= node.read.space.admits(0) && reclaim::erase_wal(&running.raft).await;
+        }
+        is_erased &= super::purge::compact_views(node, is_erasing).await;
     }
+    if is_erased && report.unreadable == 0 && erasure.is_pending() {
+        erasure.complete(node).await;
+    }
+
     let result = wire::Collected {
         dry_run: options.dry_run,
         pruned,
@@ -154,7 +157,60 @@ async fn on_disks(
         freed_bytes: report.freed_bytes,
         unreadable: report.unreadable,
     };
-    Ok((result, before))
+    Ok(OnDisks { result, since: before, erasure })
+}
+
+/// Marks the blocks that roots and readers need, and deletes the others.
+async fn sweep(
+    node: &NodeState,
+    new_writes: WriteGuard,
+    since: Timestamp,
+    options: CollectOptions,
+    verify_clock: impl Fn() -> Result<(), BlockError> + Send + 'static,
+) -> Result<CollectReport, ApiError> {
+    let host = &node.running()?.host;
+    let read = node.read.clone();
+    let placement = read.stores().map(|stores| stores.placement()).transpose()?.flatten();
+    let (request, requested) = tokio::sync::oneshot::channel();
+    let (response, responded) = std::sync::mpsc::channel::<InUse>();
+
+    let collect = blocking(move || {
+        let placement = placement.as_deref();
+        let keep = || {
+            let mut in_use = InUse::default();
+            let roots = all_roots(&read, since, placement, &mut in_use);
+
+            // The roots come first: a download that starts after its member has reported then reads one of them.
+            let mut failure = verify_clock().err();
+            match request.send(()).ok().and_then(|()| responded.recv().ok()) {
+                Some(reported) => {
+                    in_use.trees.extend(reported.trees);
+                    in_use.blocks.extend(reported.blocks);
+                }
+                None => {
+                    let cause = std::io::ErrorKind::Interrupted.into();
+                    failure = Some(BlockError::io("list the running downloads", cause));
+                }
+            }
+            (failure.map(Err).into_iter().chain(roots), in_use)
+        };
+        let holds = |id, key: &stead_block::backend::Key| {
+            placement.map_or(Ok(false), |placement| placement.holds(id, key, read.store.contains(&key.cid())))
+        };
+        read.store.reclaim(Some(new_writes), &[], keep, &holds, options)
+    });
+    let report_readers = async move {
+        requested.await.ok()?;
+        let (in_use, unknown) = super::in_use::gather(host).await;
+        if let Some(error) = unknown {
+            // A reader on that member may fail with an error, but no data is lost.
+            tracing::warn!(error, "garbage collection cannot protect the readers of one member");
+        }
+        response.send(in_use).ok()
+    };
+
+    let (report, _) = tokio::join!(collect, report_readers);
+    Ok(report.map_err(stead_objects::ObjectError::from)?)
 }
 
 /// The inner nodes that partial IPFS pins lack on purpose.
@@ -169,9 +225,11 @@ pub(super) fn all_roots<'a>(
     read: &ReadContext,
     since: Timestamp,
     placement: Option<&'a dyn DataPlacement>,
+    in_use: &mut InUse,
 ) -> impl Iterator<Item = Result<(Cid, RequiredCopy), BlockError>> + use<'a> {
-    let public = old_roots(read.published().cloned(), read.clock.now_micros());
-    public.map(|root| Ok((root?, RequiredCopy::AnyCopy))).chain(roots(&read.views, since, placement))
+    // The roots come first, so that a directory which is replaced in between is in both lists.
+    let roots = roots(&read.views, since, placement);
+    keep_old_directories(read, in_use).err().map(Err).into_iter().chain(roots)
 }
 
 /// Converts a grace period in retention time to cluster time, which block timestamps use. The returned check
@@ -207,6 +265,15 @@ async fn prune(node: &NodeState, write: &WriteContext, before: Timestamp) -> Res
         due.extend(has_work.then(|| names.tenant().clone()));
     }
     for tenant in &due {
+        // Nobody can read the files of a deleted tenant, which has no host.
+        if let Ok(host) = node.running()?.host.for_tenant(tenant).await {
+            let objects = stead_objects::Objects::new(host.context().clone());
+            let buckets = host.context().views.names()?.buckets()?;
+            for (bucket, _) in buckets {
+                objects.keep_folders_closed(&bucket).await;
+            }
+        }
+
         let appended =
             root::append(write, tenant.clone(), Vec::new(), stead_view::names::prune_body(before)).await;
         appended.map_err(stead_objects::ObjectError::from)?;
@@ -238,15 +305,16 @@ fn roots<'a>(
     }))
 }
 
-/// The roots of superseded public directories that are still served.
-fn old_roots(index: Option<Index>, now: i64) -> impl Iterator<Item = Result<stead_event::Cid, BlockError>> {
-    let unreadable = |error: stead_view::ViewError| {
-        BlockError::io("read old public roots", std::io::Error::other(error.to_string()))
+/// Protects the replaced IPFS directories that are still served. A deleted file in one may have been erased since, so
+/// they are no roots.
+fn keep_old_directories(read: &ReadContext, in_use: &mut InUse) -> Result<(), BlockError> {
+    let Some(index) = read.published() else {
+        return Ok(());
     };
-    let (roots, error) = match index.map(|index| index.old_roots(now)) {
-        Some(Ok(roots)) => (roots, None),
-        Some(Err(error)) => (Vec::new(), Some(Err(unreadable(error)))),
-        None => (Vec::new(), None),
-    };
-    roots.into_iter().map(Ok).chain(error)
+
+    let directories = index.old_directories(read.clock.now_micros()).map_err(|error| {
+        BlockError::io("read the replaced IPFS directories", std::io::Error::other(error.to_string()))
+    })?;
+    in_use.keep_blocks(&directories);
+    Ok(())
 }

@@ -51,10 +51,14 @@ pub(super) async fn deleted_tenants(node: &NodeState) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Compacts the views if that is worthwhile, or to `erase` removed rows. A failure leaves them as they were.
-pub(super) async fn compact_views(node: &NodeState, erase: bool) {
+/// Compacts the views if that is worthwhile, or to `erase` removed rows. Returns whether it did.
+pub(super) async fn compact_views(node: &NodeState, erase: bool) -> bool {
     let views = node.read.views.clone();
-    match blocking(move || compact(&views, erase)).await {
+    let compacted = blocking(move || compact(&views, erase)).await;
+    match &compacted {
+        Ok(None) if erase => {
+            tracing::warn!("cannot erase the views during a rebuild, or without space for a copy")
+        }
         Ok(None) => {}
         Ok(Some(sizes)) => tracing::info!(
             before_bytes = sizes.before_bytes,
@@ -63,4 +67,5 @@ pub(super) async fn compact_views(node: &NodeState, erase: bool) {
         ),
         Err(error) => tracing::warn!(%error, "cannot compact the views"),
     }
+    matches!(compacted, Ok(Some(_)))
 }

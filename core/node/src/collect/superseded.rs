@@ -1,4 +1,4 @@
-//! Frees the blocks that volumes and databases have superseded, between scheduled GC runs.
+//! Frees the blocks that volumes and databases have superseded, and erased blocks, between scheduled GC runs.
 //!
 //! A run deletes only unreferenced blocks. It discards bucket history only beyond a budget, and does not touch
 //! external stores.
@@ -56,6 +56,8 @@ struct State {
     discarded: Vec<Cid>,
     /// Whether roots were released since the last successful run.
     fresh: bool,
+    /// Whether any of them was erased.
+    has_erased: bool,
     finished: Instant,
     duration: Duration,
     /// The bytes that the last run kept.
@@ -79,6 +81,7 @@ impl Reclaimer {
             released: HashMap::new(),
             discarded: Vec::new(),
             fresh: false,
+            has_erased: false,
             finished: Instant::now(),
             duration: Duration::ZERO,
             kept: node.read.store.stat().bytes,
@@ -101,6 +104,7 @@ impl Reclaimer {
             );
         });
         in_use::serve_peers(node);
+        node.registry.provide(crate::CORE, this.clone());
         node.read.set_reclaim(Arc::downgrade(&this) as _);
         let checked = this.clone();
         node.registry.add_check(crate::CORE, move || {
@@ -119,6 +123,32 @@ impl Reclaimer {
             let _ = tokio::time::timeout(TICK, read.views.released_roots().added()).await;
             self.free(read.space.reserve().saturating_mul(LOW_SPACE_RESERVES), false).await;
         }
+    }
+
+    /// Frees the released trees now.
+    pub(super) async fn free_released(&self) -> Result<(), ApiError> {
+        let mut state = self.state.lock().await;
+        self.take_released(&mut state);
+
+        if state.released.keys().any(|root| self.node.read.store.contains(root)) {
+            self.collect(&mut state, None).await?;
+        }
+        Ok(())
+    }
+
+    /// Whether any of these roots was released, and is not freed yet.
+    pub(super) async fn has_released(&self, roots: &[Cid]) -> bool {
+        let mut state = self.state.lock().await;
+        self.take_released(&mut state);
+        roots.iter().any(|root| state.released.contains_key(root))
+    }
+
+    fn take_released(&self, state: &mut State) {
+        for root in self.node.read.views.released_roots().take() {
+            state.released.insert(root, Instant::now());
+            state.fresh = true;
+        }
+        state.has_erased |= self.node.read.views.released_roots().took_erased();
     }
 
     /// Runs a collection if one is due, and does more while `bytes` do not fit. `urgent` means that a write is waiting.
@@ -147,10 +177,7 @@ impl Reclaimer {
             return Ok(());
         }
         loop {
-            for root in read.views.released_roots().take() {
-                state.released.insert(root, Instant::now());
-                state.fresh = true;
-            }
+            self.take_released(state);
             let idle = state.finished.elapsed();
             let is_due = || match is_low() {
                 true => state.fresh || idle >= TICK.max(state.duration * 20),
@@ -176,6 +203,8 @@ impl Reclaimer {
             {
                 return Ok(());
             }
+            // The files of a released pin now count against their budget.
+            state.budgets.enforce(&self.node, true).await?;
             state.discarded = Vec::from_iter(read.views.released_roots().peek());
         }
     }
@@ -211,6 +240,8 @@ impl Reclaimer {
             absent: once::absent(&node).await?,
             dry_run: false,
             compact_percent: COMPACT_PERCENT,
+            wipe: false,
+            released_are_erased: state.has_erased,
         };
         let (started, stored) = (Instant::now(), node.read.store.stat().bytes);
         let released: HashSet<Cid> = state.released.keys().copied().collect();
@@ -220,7 +251,7 @@ impl Reclaimer {
                 referenced.extend(root.iter().map(|(root, _)| *root).filter(|root| released.contains(root)));
             };
             let roots = || {
-                let roots = once::all_roots(read, Timestamp::from_micros(i64::MIN), None);
+                let roots = once::all_roots(read, Timestamp::from_micros(i64::MIN), None, &mut in_use);
                 // These were still referenced when the members reported, so they may have gained readers.
                 in_use.trees.extend(read.views.released_roots().peek());
                 (verify_clock().err().map(Err).into_iter().chain(roots).inspect(note), in_use)
@@ -247,6 +278,7 @@ impl Reclaimer {
             state.released.remove(root);
         }
         (state.fresh, state.finished) = (false, Instant::now());
+        state.has_erased = false;
         state.kept = stored.saturating_sub(report.deleted_bytes);
         self.runs.inc();
         self.freed_bytes.inc_by(report.freed_bytes);

@@ -1,19 +1,24 @@
-//! The roots that [rewritten tables](super::Table::rewritten) have stopped referencing, and those of discarded history.
+//! The roots that [rewritten tables](super::Table::rewritten) have stopped referencing, and those of discarded or erased history.
 //!
 //! The queue is a hint, kept in memory. Scheduled GC frees whatever it misses.
 
 use parking_lot::Mutex;
 use std::collections::VecDeque;
+use stead_block::{ReadGuard, WeakReadGuard};
 use stead_event::Cid;
 use tokio::sync::Notify;
 
 const MAX_ROOTS: usize = 16 * 1024;
+/// Members report their guarded roots in one message.
+const MAX_GUARDED_ROOTS: usize = 100_000;
 
 /// A bounded queue with one consumer. Other rows may still reference its roots.
 #[derive(Default)]
 pub struct ReleasedRoots {
     queue: Mutex<Queue>,
     added: Notify,
+    /// The guards of running backups, each with the number of erased roots that it may still take.
+    backups: Mutex<Vec<(WeakReadGuard, usize)>>,
 }
 
 #[derive(Default)]
@@ -21,6 +26,9 @@ struct Queue {
     roots: VecDeque<Cid>,
     /// The length of the prefix whose release readers can see.
     committed: usize,
+    /// The length of the prefix that ends with the last erased root.
+    erased: usize,
+    took_erased: bool,
 }
 
 impl ReleasedRoots {
@@ -33,6 +41,33 @@ impl ReleasedRoots {
             queue.committed = queue.committed.saturating_sub(1);
         }
         queue.roots.push_back(root);
+    }
+
+    /// Releases the root of erased content. The backups that are running keep it until they end.
+    pub(crate) fn push_erased(&self, root: Cid) {
+        self.backups.lock().retain_mut(|(backup, room)| {
+            let Some(guard) = backup.upgrade().filter(|_| *room > 0) else {
+                return false;
+            };
+            guard.add([root]);
+            *room -= 1;
+            true
+        });
+        self.push(root);
+        let mut queue = self.queue.lock();
+        queue.erased = queue.roots.len();
+    }
+
+    /// Adds the roots that are erased from now on to a backup's guard.
+    pub fn guard_erased(&self, guard: &ReadGuard) {
+        let mut backups = self.backups.lock();
+        backups.retain(|(backup, _)| backup.upgrade().is_some());
+        backups.push((guard.downgrade(), MAX_GUARDED_ROOTS));
+    }
+
+    /// Whether a guard from [`Self::guard_erased`] is still alive.
+    pub fn is_guarding(&self) -> bool {
+        self.backups.lock().iter().any(|(backup, _)| backup.upgrade().is_some())
     }
 
     /// Records that the transaction which released the latest roots has committed.
@@ -48,7 +83,14 @@ impl ReleasedRoots {
     pub fn take(&self) -> Vec<Cid> {
         let mut queue = self.queue.lock();
         let committed = std::mem::take(&mut queue.committed);
+        queue.took_erased |= queue.erased > 0;
+        queue.erased = queue.erased.saturating_sub(committed);
         queue.roots.drain(..committed).collect()
+    }
+
+    /// Whether [`Self::take`] may have returned an erased root since the last call.
+    pub fn took_erased(&self) -> bool {
+        std::mem::take(&mut self.queue.lock().took_erased)
     }
 
     /// Copies the queue, including the roots of a running transaction.
