@@ -106,6 +106,7 @@ def asked(home, upload):
         ("POST", "/api/v1/move"): ("", {"bucket": home, "from": "k", "to": "moved"}),
         ("POST", "/api/v1/erase"): ("", {"bucket": home, "keys": ["gone"]}),
         ("POST", "/api/v1/reopen"): ("", {"bucket": home, "path": "k"}),
+        ("POST", "/api/v1/restore"): ("", {"bucket": home, "path": "k", "at": "2999-01-01T00:00:00Z"}),
         ("POST", "/api/v1/transfer"): ("", {"bucket": home, "from": "k", "to_bucket": home, "to": "copied"}),
         ("POST", "/api/v1/undelete"): ("", {"bucket": home, "key": "gone"}),
         ("POST", "/api/v1/presign"): ("", place),

@@ -5,7 +5,10 @@
 mod api;
 mod cli;
 mod compare;
+mod defaults;
+mod pins;
 mod resource;
+mod restore;
 mod schedule;
 mod service;
 
@@ -21,8 +24,13 @@ impl Module for SnapshotsModule {
         resource::declare(Manifest::new("snapshots", "Snapshots of buckets"))
             .always_on()
             .per_tenant()
+            .declare(stead_module::log_archive::RoutineKinds(&["created", "deleted"]))
+            .declare(stead_module::log_archive::UnattendedKinds(&["incident-set"]))
             .state(service::schema())
             .routes(api::routes())
+            .routes(defaults::routes())
+            .routes([restore::api::route()])
+            .declare(stead_cli::Commands::new(restore::cli::run).group(stead_cli::Group::Data))
             .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Data))
             .declare(ConsolePage { title: "Snapshots", icon: "clock", script: include_str!("../console.js") })
     }
@@ -32,6 +40,9 @@ impl Module for SnapshotsModule {
         host.provide(snapshots.clone());
         let checked = snapshots.clone();
         host.health_check(move || checked.health());
+        let followed = snapshots.clone();
+        host.spawn_on_leader("snapshot-defaults", move || followed.clone().follow_shares());
+        pins::start(host);
         host.run_jobs(snapshots);
         Ok(())
     }

@@ -129,6 +129,7 @@ def request_for(node, method, path):
         "owners/list": {"bucket": "box"},
         "owners/map": {"bucket": "box", "drop_windows_acls": True, "dry_run": True},
         "reopen": {"bucket": "box", "path": ""},
+        "restore": {"bucket": "box", "path": "absent/", "at": "2999-01-01T00:00:00Z"},
         "erase": {"bucket": "box", "keys": ["absent"]},
         "zip": {"bucket": "box", "keys": ["key"], "prefixes": []},
         "uploads/{upload}": {"parts": [[1, "x"]]},

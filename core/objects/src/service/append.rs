@@ -4,6 +4,7 @@ use super::ingest::Attached;
 use super::{ObjectError, Objects, conflicts};
 use crate::Fence;
 use crate::file_protocols::Changes;
+use crate::key_stamp::add_stamp;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use stead_auth::Identity;
@@ -15,10 +16,18 @@ impl Objects {
         let context = self.context();
         let micros = context.clock.now_micros();
         let millis = u64::try_from(micros / 1000).unwrap_or(0);
+
+        let mut body = body.into();
+        match &mut body {
+            Body::ObjectPut(put) => add_stamp(&mut put.via, who),
+            Body::ObjectDeleted(deleted) => add_stamp(&mut deleted.via, who),
+            _ => {}
+        }
+
         Draft {
             actor: who.principal.clone(),
             at: Timestamp::from_micros(micros),
-            body: body.into(),
+            body,
             cause: None,
             id: stead_event::EventId::new(millis, context.rng.bytes()),
         }

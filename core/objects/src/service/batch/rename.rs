@@ -75,6 +75,7 @@ impl Batch {
     ) -> Result<(), ObjectError> {
         let mut rename = DirectoryRename::new(&self.bucket, from, to, self.caller.via.clone());
         (rename.replaced, rename.keys) = (replaced, keys);
+        crate::key_stamp::add_stamp(&mut rename.via, &self.caller.identity);
         let body = rename.into_body().map_err(|error| ObjectError::Internal(error.to_string()))?;
         self.events.push(self.objects.draft(&self.caller.identity, body));
         Ok(())
