@@ -50,6 +50,7 @@ const FILES: &[File] = files![
     SCRIPT "js/files/picker.js",
     SCRIPT "js/files/places.js",
     SCRIPT "js/files/reopen.js",
+    SCRIPT "js/files/rollback.js",
     SCRIPT "js/files/thumbnails.js",
     SCRIPT "js/files/trash.js",
     SCRIPT "js/files/versions.js",

@@ -9,6 +9,7 @@ import { orderList } from '../files/order.js';
 import { transfer } from '../files/picker.js';
 import { inBucket } from '../files/places.js';
 import { reopen } from '../files/reopen.js';
+import { restoreToTime } from '../files/rollback.js';
 import { moveToTrash, progressTray, showTrash } from '../files/trash.js';
 import { showVersions } from '../files/versions.js';
 import { view } from '../files/viewer.js';
@@ -87,6 +88,7 @@ class FolderPage {
   editingTools() {
     return h('div', { class: 'row tight end toolbar' }, uploadButtons((files) => upload(this.place, this.prefix, files)),
       actionButton(['New folder', 'plus', () => createFolder(this.bucket, this.prefix, () => this.load())]),
+      actionButton(['Restore to a time', 'clock', () => restoreToTime(this.bucket, this.prefix, () => this.load())]),
       h('a', { class: 'button', href: folderUrl(this.bucket, this.root.prefix, { view: 'trash' }) }, icon('trash'), 'Trash'));
   }
 
@@ -162,6 +164,7 @@ class FolderPage {
       [root.writable, 'Move', 'folder', () => transfer('Move', bucket, keys, destinations, reload)],
       [destinations.length > 0, 'Copy', 'copy', () => transfer('Copy', bucket, keys, destinations, reload)],
       [root.writable && isFile, 'Versions', 'clock', () => showVersions(bucket, key, this.context.signal, reload)],
+      [root.writable && isSingle, 'Restore to a time', 'clock', () => restoreToTime(bucket, key, reload)],
       [root.writable && isSingle, 'Reopen', 'back', () => reopen(bucket, keys)],
       [root.writable, 'Delete', 'trash', () => moveToTrash(bucket, this.prefix, keys, reload)],
     ];
