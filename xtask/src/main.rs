@@ -138,6 +138,8 @@ Benchmarks (complete runs update docs/internals/benchmarks.md):
       Disk use of volumes, SQL and Redis under 20 minutes of overwrites
   bench log [--divisor N]
       Joins, restores, history and disk use as the log grows
+  bench restore [--divisor N]
+      Time and memory of `stead restore` among a million objects
   bench resources [--smoke]
       `du` with a million objects, and the restore of one database
   bench console [--part overview|photos] [--rounds N] [--photos N]

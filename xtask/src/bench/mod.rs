@@ -25,6 +25,7 @@ mod page;
 mod peers;
 mod release;
 mod resources;
+mod rollback;
 mod s3;
 mod scale;
 mod search;
@@ -44,7 +45,7 @@ use crate::{Outcome, paths, process};
 
 type Benchmark = fn(Args) -> Outcome;
 
-const BENCHMARKS: [(&str, Benchmark); 31] = [
+const BENCHMARKS: [(&str, Benchmark); 32] = [
     ("s3", s3::run),
     ("database", database::run),
     ("streams", streams::run),
@@ -57,6 +58,7 @@ const BENCHMARKS: [(&str, Benchmark); 31] = [
     ("identity", identity::run),
     ("scale", scale::run),
     ("resources", resources::run),
+    ("restore", rollback::run),
     ("log", log::run),
     ("overwrites", overwrites::run),
     ("nbd", nbd::run),
