@@ -27,6 +27,9 @@ use stead_objects::ObjectError;
 /// The feature of members that evaluate the expected revisions in module events.
 pub const FEATURE: &str = "module-events";
 
+/// The feature of members that decrypt the data of stream events in the tenant `main`.
+pub const SEALED_STREAMS_FEATURE: &str = "streams.sealed-data";
+
 /// The feature of members that can fold an event kind.
 pub fn feature(module: &str, kind: &str) -> String {
     format!("{module}/{kind}")

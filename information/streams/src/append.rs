@@ -5,10 +5,11 @@ use crate::state::{Appended, KEYS, STREAMS, Stored, idempotency, live_event};
 use crate::{KEY_REUSED, Streams, WRITE, WRONG_VERSION, invalid};
 use serde_json::Value;
 use stead_event::Position;
+use stead_module::Host;
 use stead_module::api::{ApiError, StatusCode};
 use stead_module::auth::Caller;
 use stead_module::auth::access::Operation;
-use stead_module::state::{Reader, StateError};
+use stead_module::state::{Reader, SEALED_STREAMS_FEATURE, StateError};
 use stead_objects::Usage;
 use stead_types::check_stream_name;
 
@@ -61,6 +62,17 @@ fn check(request: &AppendRequest) -> Result<(), ApiError> {
 /// The data on one line. JSON has line breaks only as whitespace.
 fn text(event: &NewEvent) -> String {
     event.data.get().replace(['\n', '\r'], " ")
+}
+
+/// Encrypts an event's data, so that neither a witness nor the log of a deleted tenant reveals it. Also returns whether
+/// it did: an older member would show its readers the ciphertext of `main`.
+pub fn seal(host: &Host, stream: &str, data: String) -> (String, bool) {
+    let context = host.context();
+    if context.is_main() && !host.cluster().members_lacking(SEALED_STREAMS_FEATURE).is_empty() {
+        return (data, false);
+    }
+
+    (context.secrets.seal(stream, &data, &context.rng), true)
 }
 
 impl Streams {
@@ -125,20 +137,17 @@ impl Streams {
         stream: &str,
         request: &AppendRequest,
     ) -> Result<Vec<Appended>, ApiError> {
-        let (context, binding) = (self.host.context(), self.types.of_stream(stream)?);
+        let binding = self.types.of_stream(stream)?;
         let cause = request.causation_id.as_deref().map(|name| self.find(caller, name)).transpose()?;
         let prepare = |(event, index): (&NewEvent, u64)| {
             let data = text(event);
             let checked = binding.as_ref().map(|tag| self.types.check_event(tag, &event.r#type, &data));
             let (tag, links) = checked.transpose()?.unzip();
+            let (data, sealed) = seal(&self.host, stream, data);
             Ok(Appended {
                 r#type: event.r#type.clone(),
-                // Destroying a tenant's keys must make its events unreadable.
-                data: if context.is_main() {
-                    data
-                } else {
-                    context.secrets.seal(stream, &data, &context.rng)
-                },
+                data,
+                sealed,
                 key: request.idempotency_key.clone().map(|key| (key, index)),
                 causation: cause.as_ref().map(|cause| cause.id.clone()),
                 correlation: request

@@ -98,9 +98,9 @@ impl Streams {
 
     pub fn data(&self, stored: &Stored) -> Result<String, ApiError> {
         let context = self.host.context();
-        match context.is_main() {
-            true => Ok(stored.event.data.clone()),
-            false => context.secrets.unseal(&stored.stream, &stored.event.data).map_err(|_| {
+        match stored.event.is_sealed(context.is_main()) {
+            false => Ok(stored.event.data.clone()),
+            true => context.secrets.unseal(&stored.stream, &stored.event.data).map_err(|_| {
                 stead_module::auth::ObjectError::Behind("this node lacks the event's encryption key".into())
                     .into()
             }),

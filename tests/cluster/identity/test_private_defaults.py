@@ -63,6 +63,8 @@ def test_a_witness_passes_on_small_files_that_it_cannot_read(cluster):
     witness = cluster.add("--witness")
     cluster.settle()
     objects |= letters(first, "leader") | letters(second, "follower")
+    second.run("stream", "append", "diary", "Written", f'"{MARKER.decode()}"')
+    assert MARKER.decode() in first.run("stream", "read", "diary").stdout
     cluster.settle()
 
     # A scrub must neither miss the blocks nor fetch them.
