@@ -124,15 +124,20 @@ def test_repair_does_not_copy_erased_content_back_from_a_returning_node(cluster:
     # Block ages are whole seconds, and repair fetches a block that may have been stored after its deletion.
     time.sleep(3)
 
+    def is_gone_online() -> bool:
+        # A collection waits for the stopped node until its connection has timed out.
+        for member in online:
+            member.run("gc")
+        return not holders(ERASED, *(member.data for member in online))
+
     erase(online[0])
-    for member in online:
-        member.run("gc")
+    wait_for(is_gone_online)
     offline.start()
     cluster.settle()
     online[0].wait_can_lose(1)
 
-    for member in cluster.nodes:
-        member.run("gc")
+    # A node that catches up from a snapshot applies the grace period.
+    offline.run("gc", "--grace", "1s")
     assert not holders(ERASED, *(member.data for member in cluster.nodes))
 
 

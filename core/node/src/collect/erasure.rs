@@ -117,13 +117,15 @@ pub(super) async fn erase_derived(node: &NodeState) -> bool {
     is_complete
 }
 
-/// Deletes the erased blocks that the grace period would keep. After a failure, they go once that has ended.
-pub(super) async fn delete_recent_blocks(node: &NodeState) {
+/// Deletes the erased blocks that the grace period would keep. Returns whether it succeeded.
+pub(super) async fn delete_recent_blocks(node: &NodeState) -> bool {
     if let Some(reclaimer) = node.registry.service::<Reclaimer>()
         && let Err(error) = reclaimer.free_released().await
     {
-        tracing::warn!(%error, "cannot delete the recently stored blocks of erased content");
+        tracing::warn!(%error, "cannot delete the recently stored blocks of erased content; will retry");
+        return false;
     }
+    true
 }
 
 /// Whether a download or a backup may still hold erased content.

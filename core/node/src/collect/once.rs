@@ -122,7 +122,7 @@ async fn on_disks(node: &NodeState, options: wire::Collect) -> Result<OnDisks, A
     let is_erasing = !options.dry_run && (erasure.is_pending() || options.retention_secs == Some(0));
     let mut is_erased = is_erasing && erasure::erase_derived(node).await;
     if is_erasing && !grace.is_zero() {
-        erasure::delete_recent_blocks(node).await;
+        is_erased &= erasure::delete_recent_blocks(node).await;
     }
 
     let (grace, verify_clock) = block_grace(node, Some(grace.max(uploading)));
