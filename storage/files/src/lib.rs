@@ -127,6 +127,8 @@ impl Module for FilesModule {
                     ("directory_renamed", "~recorded the rename of a directory"),
                     ("folder_preconditions_used", "~started to check file and folder names atomically"),
                     ("erased", "erased deleted files in bucket/{bucket}"),
+                    ("files_erased", "erased deleted files in bucket/{bucket}"),
+                    ("files_erased", "erased deleted files in bucket/{bucket}"),
                     ("linked", "~recorded the names of a linked file"),
                     ("range_locks_used", "~started to enforce byte-range locks in a bucket"),
                     (stead_view::folders::ROOT_CHANGED, "changed the attributes of a root directory"),

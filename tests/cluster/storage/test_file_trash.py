@@ -202,6 +202,42 @@ def test_each_deletion_of_a_name_returns_by_its_id(node, shared):
     assert node.json("view", "rebuild")["equal"]
 
 
+def test_only_one_restore_takes_an_entry_and_its_versions(shared):
+    owner, _, folder = shared
+    key = f"{folder}thesis"
+    write(owner, key, b"1")
+    at = write(owner, key, b"22")
+    delete(owner, key)
+
+    # A key that looks like the source of a restore is an ordinary key.
+    lookalike = f"{key}?restored={at.removeprefix('?at=')}"
+    owner.s3.put_object(Bucket="home", Key=lookalike, Body=b"22")
+    move(owner, lookalike, f"{folder}other")
+    assert trash(owner) == [key]
+
+    owner.ok("POST", "undelete", {"bucket": "home", "key": key, "to": f"{folder}kept"})
+    assert undelete(owner, key) == 404
+    owner.ok("POST", "copy", {"source_bucket": "home", "source_key": key, "source_at": at.removeprefix("?at="), "bucket": "home", "key": key})
+    delete(owner, key)
+    assert erase(owner, keys=[key]).json["objects"] == 1
+    assert version_sizes(owner, f"{folder}kept") == [2, 1]
+
+
+def test_a_restore_into_another_home_leaves_the_owners_entry(shared):
+    owner, recipient, folder = shared
+    key = f"{folder}thesis"
+    taken = f"{recipient.name}/thesis"
+    write(owner, key)
+    delete(owner, key)
+
+    recipient.ok("POST", "undelete", {"bucket": "home", "key": key, "to": taken})
+    assert trash(owner) == [key]
+
+    delete(recipient, taken)
+    assert erase(recipient, keys=[taken]).json["objects"] == 1
+    assert undelete(owner, key) == 200
+
+
 def test_an_id_gives_nobody_more_access(shared):
     owner, recipient, folder = shared
     private = fill(owner, f"{owner.name}/private/", 2)

@@ -12,6 +12,7 @@ use std::rc::Rc;
 use stead_auth::access::files::parent;
 use stead_event::{Position, Timestamp};
 use stead_view::ObjectRecord;
+use stead_view::names::restored_state;
 
 /// Starts the name under which a mount keeps a deleted file until it is closed.
 pub const UNLINKED_PREFIX: &str = ".fuse_hidden";
@@ -88,9 +89,10 @@ impl End {
     }
 }
 
-/// The key that a state was copied or renamed from.
+/// The key that a state was copied or renamed from, unless it names the state that it restored.
 pub(super) fn source_key(state: &ObjectRecord) -> Option<&str> {
-    Some(split_source(state.source.as_deref()?)?.1)
+    let source = state.source.as_deref().filter(|source| restored_state(source).is_none())?;
+    Some(split_source(source)?.1)
 }
 
 pub(super) fn is_unlinked(key: &str) -> bool {

@@ -3,6 +3,7 @@
 use super::files::{File, UNLINKED_PREFIXES, source_key};
 use super::{Deletion, Status, Trash};
 use crate::ObjectError;
+use crate::moves::changes_owner;
 use std::collections::BTreeSet;
 use stead_auth::access::files::parent;
 use stead_event::Position;
@@ -90,12 +91,23 @@ impl Trash<'_> {
         if let Some((key, written)) = state.source.as_deref().and_then(restored_state)
             && restored_at(self.names, written)? == Some(state.seq)
         {
-            return Ok(Some((self.locations.at(written).locate(key)?, written)));
+            let origin = self.locations.at(written).locate(key)?;
+            let from = self.locations.key(&origin)?;
+            let to = self.locations.key(location)?;
+
+            // The history in another home is not this file's to show or to erase.
+            return Ok((!changes_owner(self.bucket, &from, &to)).then_some((origin, written)));
         }
 
         let is_restored =
             |file: &&File| file.end.as_ref().is_some_and(|end| end.restored_by == Some(state.seq));
-        Ok(files.iter().find(is_restored).and_then(File::last).map(|last| (location.to_owned(), last.seq)))
+        let Some(last) = files.iter().find(is_restored).and_then(File::last) else {
+            return Ok(None);
+        };
+
+        // A history belongs to one file. If it was restored under another name, this is only a copy.
+        let is_taken = restored_at(self.names, last.seq)?.is_some();
+        Ok((!is_taken).then(|| (location.to_owned(), last.seq)))
     }
 
     /// The last state under the previous name, if a rename wrote `state`.

@@ -7,10 +7,11 @@ use stead_auth::access::Action;
 use stead_event::Timestamp;
 use stead_module::FollowsUndeletes;
 use stead_objects::file_protocols::{Changes, Effect};
+use stead_objects::moves::changes_owner;
 use stead_objects::trash::{self, Deletion, Trash};
 use stead_objects::{DeleteRequest, DeleteTarget, ObjectError};
 use stead_view::ObjectRecord;
-use stead_view::names::is_outdated;
+use stead_view::names::{is_outdated, restored_at};
 
 /// A past state to restore.
 pub(super) struct Source {
@@ -71,7 +72,10 @@ impl Restore<'_> {
 
         let states = names.versions(bucket, key)?.into_iter().filter(|state| !state.marker);
         let state = match states.max_by_key(|state| (state.listed, state.seq)) {
-            Some(state) if !self.may.predates_key(&state)? => state,
+            // A file that has returned under another name is no longer deleted.
+            Some(state) if !self.may.predates_key(&state)? && restored_at(&names, state.seq)?.is_none() => {
+                state
+            }
             _ => return Err(not_in_trash(bucket, &format!("{bucket}/{key}"))),
         };
 
@@ -140,6 +144,12 @@ impl Restore<'_> {
         Ok(above.iter().map(|marker| marker.version_id().to_owned()).collect())
     }
 
+    /// Whether restoring to `to` may take the entry of `key` out of the trash. A reader, or another home, gets only a copy.
+    fn may_take(&self, key: &str, to: &str) -> bool {
+        !changes_owner(self.bucket, key, to)
+            && self.may.object(Action::PutObject, self.bucket, key, None).is_ok()
+    }
+
     async fn copy(&self, source: &Source, to: &str) -> Result<wire::Undeleted, ApiError> {
         let shared = self.shared;
         // Only a snapshot lets a state outlive the history around it.
@@ -147,7 +157,9 @@ impl Restore<'_> {
         let from_snapshot = source.state.superseded.is_some_and(|(_, ended)| Some(ended) < pruned);
 
         // During an upgrade, the entry stays in the trash instead.
-        let has_reference = source.needs_reference && shared.api.node().is_supported(trash::FEATURE);
+        let has_reference = source.needs_reference
+            && shared.api.node().is_supported(trash::FEATURE)
+            && self.may_take(&source.key, to);
         let keys = (source.key.as_str(), to);
         let done = history::recreate(
             shared.objects()?,

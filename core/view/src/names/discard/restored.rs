@@ -13,17 +13,18 @@ use crate::tables::{Read, TableId, Tables};
 use stead_event::body::ObjectPut;
 use stead_event::{Event, Position};
 
+/// It follows the bucket, because the name of a bucket cannot contain it, and a key can.
 const SEPARATOR: &str = "?restored=";
 
 /// The `source` of a put that restores the state that was written under `key` at `written`.
 pub fn restored_source(bucket: &str, key: &str, written: Position) -> String {
-    format!("{bucket}/{key}{SEPARATOR}{written}")
+    format!("{bucket}{SEPARATOR}{written}/{key}")
 }
 
 /// The key and position in a [`restored_source`].
 pub fn restored_state(source: &str) -> Option<(&str, Position)> {
-    let (path, written) = source.rsplit_once(SEPARATOR)?;
-    Some((path.split_once('/')?.1, written.parse().ok()?))
+    let (bucket, key) = source.split_once('/')?;
+    Some((key, bucket.split_once(SEPARATOR)?.1.parse().ok()?))
 }
 
 /// The position of the last put that named the state from `written` in a [`restored_source`].
@@ -46,6 +47,10 @@ impl NamesFold {
             return Ok(());
         };
 
+        if put.source.as_ref() != Some(&restored_source(&put.bucket, key, written)) {
+            return Ok(());
+        }
+
         let location = Layout::new(&*tables, &bucket).at(written).locate(key)?;
         let row = rows::state(bucket.id, &location, written);
         let state = match tables.value::<StoredObject>(TableId::History, &row)? {
@@ -53,7 +58,7 @@ impl NamesFold {
             None => tables.value::<StoredObject>(TableId::Versions, &row)?,
         };
 
-        // A key can itself contain the separator. Only a put of the same content may take a state out of the trash.
+        // Only a put of the same content may take a state out of the trash.
         let is_copy = state.is_some_and(|state| state.cid == Some(put.cid) || state.etag == put.etag);
         let mark = outdated_mark(written);
         let is_outdated = tables.get(TableId::Retention, &mark, |value| Ok(value.is_empty()))? == Some(true);
