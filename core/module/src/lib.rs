@@ -30,6 +30,7 @@ pub mod machine;
 mod manifest;
 pub mod offboarding;
 pub mod owners;
+pub mod pins;
 mod registry;
 mod renames;
 mod requirements;

@@ -1,6 +1,7 @@
 //! API routes.
 
 use crate::compare::SnapshotDiff;
+use crate::pins::{MassChange, Pins};
 use crate::schedule::{PREFIX, SCHEDULES, STOPPED, SnapshotSchedule};
 use crate::service::{Result, Snapshots};
 use schemars::JsonSchema;
@@ -12,7 +13,7 @@ use stead_module::api::{
 use stead_module::auth::Caller;
 use stead_objects::BucketOptions;
 use stead_objects::restore::documents_for_copy;
-use stead_view::names::SnapshotRecord;
+use stead_view::names::{PIN_PREFIX, SnapshotRecord};
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub struct BucketSnapshot {
@@ -22,6 +23,9 @@ pub struct BucketSnapshot {
     pub position: u64,
     /// RFC 3339.
     pub created: String,
+    /// For a pin: the only folder that it keeps.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub folder: Option<String>,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -33,6 +37,9 @@ pub struct BucketSnapshots {
     /// The last schedule of each bucket whose snapshots were stopped.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub stopped_schedules: BTreeMap<String, SnapshotSchedule>,
+    /// The mass changes that have an alert or a pin, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub mass_changes: Vec<MassChange>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -78,7 +85,8 @@ pub fn routes() -> [Endpoint; 7] {
         post("/api/v1/snapshots/{bucket}", tag, "Creates a snapshot", create)
             .takes::<NewBucketSnapshot>()
             .created::<BucketSnapshot>(),
-        delete("/api/v1/snapshots/{bucket}/{name}", tag, "Deletes a snapshot", remove).status(204),
+        delete("/api/v1/snapshots/{bucket}/{name}", tag, "Deletes a snapshot, or releases a pin", remove)
+            .status(204),
         get("/api/v1/snapshots/{bucket}/{name}/diff", tag, "Lists the changes since a snapshot", diff)
             .query::<Comparison>()
             .json::<SnapshotDiff>(),
@@ -99,6 +107,7 @@ fn describe(bucket: &str, record: SnapshotRecord) -> BucketSnapshot {
         name: record.name,
         position: record.position,
         created: record.created.to_string(),
+        folder: None,
     }
 }
 
@@ -116,6 +125,20 @@ async fn list(
     for bucket in &buckets {
         snapshots.extend(service.list(bucket)?.into_iter().map(|record| describe(bucket, record)));
     }
+
+    let mut mass_changes = service.host.require::<Pins>()?.mass_changes()?;
+    mass_changes.retain(|change| buckets.contains(&change.bucket));
+    snapshots.extend(mass_changes.iter().filter(|change| change.has_own_pin()).map(|change| {
+        BucketSnapshot {
+            bucket: change.bucket.clone(),
+            name: change.name.clone(),
+            position: change.position,
+            created: change.since.clone(),
+            folder: Some(change.folder.clone()),
+        }
+    }));
+    snapshots.sort_by(|one, other| (&one.bucket, one.position).cmp(&(&other.bucket, other.position)));
+
     let listed = |table| {
         service
             .schedules(table)
@@ -125,6 +148,7 @@ async fn list(
         snapshots,
         schedules: listed(&SCHEDULES)?,
         stopped_schedules: listed(&STOPPED)?,
+        mass_changes,
     }))
 }
 
@@ -147,7 +171,12 @@ async fn remove(
     caller: Caller,
     Path((bucket, name)): Path<(String, String)>,
 ) -> Result<StatusCode> {
-    service.delete(&caller, &bucket, &name).await.map(|()| StatusCode::NO_CONTENT)
+    if name.starts_with(PIN_PREFIX) {
+        service.host.require::<Pins>()?.release(&caller, &bucket, &name).await?;
+    } else {
+        service.delete(&caller, &bucket, &name).await?;
+    }
+    Ok(StatusCode::NO_CONTENT)
 }
 
 async fn diff(

@@ -37,13 +37,13 @@ pub enum Action {
         /// The snapshot's name [default: the current time]
         name: Option<String>,
     },
-    /// List snapshots and schedules
+    /// List snapshots, schedules and the pins of damaged folders
     #[command(after_help = "Example:\n  stead snapshot list photos")]
     List {
         /// The bucket [default: all]
         bucket: Option<String>,
     },
-    /// Delete a snapshot; GC then frees the data that only it kept
+    /// Delete a snapshot or pin; GC then frees the data that only it kept
     #[command(visible_alias = "rm", after_help = "Example:\n  stead snapshot delete photos before-import")]
     Delete {
         #[command(flatten)]
@@ -225,6 +225,19 @@ fn list(global: &Global, list: BucketSnapshots) -> Result<u8, Failure> {
     }
     table.print();
     list.schedules.into_iter().for_each(|(bucket, schedule)| output::line(describe(&bucket, schedule)));
+
+    for change in list.mass_changes {
+        let expires = change.expires.parse().map_or_else(|_| change.expires.clone(), output::moment);
+        output::line(format_args!("\n{}, until {expires}: {}", change.name, change.summary()));
+        if change.gave_way {
+            output::line("  The pin was released, because the disk was nearly full.");
+        }
+        if change.restored {
+            output::line("  The files were restored.");
+        } else {
+            output::line(format_args!("  To undo it: {}", change.undo));
+        }
+    }
     Ok(failure::OK)
 }
 
