@@ -59,7 +59,7 @@ const FEATURES: &[Feature] = &[
         name: "storage",
         is_included: cfg!(feature = "storage"),
         modules: "fuse import nbd nfs quotas smb snapshots stores thumbnails volumes webdav",
-        commands: "export import mount quota smb snapshot store volume",
+        commands: "export import mount quota restore smb snapshot store volume",
     },
 ];
 

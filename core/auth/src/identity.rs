@@ -193,6 +193,11 @@ impl Identity {
         self.account.expires
     }
 
+    /// Whether it is a key or session of an account, and not a service key.
+    pub fn has_account(&self) -> bool {
+        self.account.rights.is_some() || self.account.history_start.is_some()
+    }
+
     /// The first position whose history it may read, if its credential records one.
     pub fn history_start(&self) -> Option<Position> {
         self.account.history_start

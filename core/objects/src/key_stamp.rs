@@ -18,7 +18,7 @@ pub fn stamp_of(access_key: &str) -> String {
 
 /// Stamps a change by an account. A service key needs no stamp, because its name is the actor.
 pub(crate) fn add_stamp(via: &mut Via, who: &Identity) {
-    if who.rights().is_none() && who.history_start().is_none() {
+    if !who.has_account() {
         return;
     }
 
