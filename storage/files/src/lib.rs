@@ -128,7 +128,6 @@ impl Module for FilesModule {
                     ("folder_preconditions_used", "~started to check file and folder names atomically"),
                     ("erased", "erased deleted files in bucket/{bucket}"),
                     ("files_erased", "erased deleted files in bucket/{bucket}"),
-                    ("files_erased", "erased deleted files in bucket/{bucket}"),
                     ("linked", "~recorded the names of a linked file"),
                     ("range_locks_used", "~started to enforce byte-range locks in a bucket"),
                     (stead_view::folders::ROOT_CHANGED, "changed the attributes of a root directory"),
