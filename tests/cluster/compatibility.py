@@ -15,6 +15,7 @@ import resp
 from accounts import enrol, ok, own_key, person, piped, policy, s3
 from databases import now, sql
 from grants import populate_grants, populate_keys
+from history_forms import populate_history
 from information import add_schema
 from nbd import FUA, connect, fill
 from nodes import BINARY, Node, wait_for
@@ -344,6 +345,8 @@ def record(name, node):
         populate_grants(node)
     elif name.startswith("permissions"):
         populate_permissions(node)
+    elif name.startswith("history"):
+        populate_history(node)
     elif name.startswith("names"):
         populate_names(node)
     elif name.startswith("tls"):

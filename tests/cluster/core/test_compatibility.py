@@ -5,6 +5,7 @@ import os
 import re
 import shutil
 import subprocess
+import time
 from pathlib import Path
 
 import accounts
@@ -23,6 +24,7 @@ from compatibility import (
 )
 from compute import compute_cluster
 from databases import sql
+from history_forms import check_history
 from kinds import pinned
 from kinds.buckets import Objects, OpenUploads
 from kinds.services import FencingTokens
@@ -31,6 +33,7 @@ from nbd import content
 from nodes import wait_for
 from shares import Nfs, mounted
 from test_backup import empty_node, restored
+from test_clocks import set_clock
 from test_matrix import SEPARATE_KINDS, SEPARATE_OPTIONS, TIMEOUT, start
 
 
@@ -235,6 +238,15 @@ def test_closed_files_of_format_3_keep_their_readers(cluster):
 
     node.run("reopen", "box/covered")
     assert readers("covered") == ["ana", "ben"]
+
+
+def test_the_trash_holds_and_pins_of_format_3_open_whole(cluster):
+    node = empty_node(cluster)
+    unpack("history-3", node.data)
+    # Holds and pins end after the trash period, so the node resumes a minute after the recording.
+    recorded = max(path.stat().st_mtime for path in Path(node.data, "log").iterdir())
+    set_clock(node, f"{int(recorded + 60 - time.time()):+}")
+    check_history(node.start())
 
 
 def test_a_raft_log_with_folder_preconditions_opens_whole(cluster):
