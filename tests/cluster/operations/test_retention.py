@@ -174,7 +174,8 @@ def test_streams_series_and_the_log_wait_for_the_trash_period(cluster):
     for _ in range(3):
         node.run("stream", "append", "meter", "Read")
     node.run("db", "create", "shop")
-    piped(node, f"power watts=1 {int(time.time()) - DAY}", "series", "write", "shop", "--precision", "s")
+    points = "\n".join(f"{name} value=1 {int(time.time()) - DAY}" for name in ("power", "noise"))
+    piped(node, points, "series", "write", "shop", "--precision", "s")
 
     def remaining() -> tuple[int, int]:
         # Setting a stream's rule also applies it.
@@ -191,6 +192,8 @@ def test_streams_series_and_the_log_wait_for_the_trash_period(cluster):
     assert loss["resource"] == "stream/meter" and loss["after"]
     assert "applies from" in node.run("series", "retention", "shop", "--keep", "2h").stderr
     node.run("series", "retention", "shop", "--measurement", "power", "--keep", "1h")
+    # The waiting default policy must not keep this measurement's point.
+    node.run("series", "retention", "shop", "--measurement", "noise", "--keep", "1h", "--free-now")
     node.run("config", "set", "log.keep_days", "1")
     [loss] = node.json("config", "set", "log.archive", "drop")["losses"]
     assert loss["resource"] == "settings/log" and loss["after"]

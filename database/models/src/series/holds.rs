@@ -10,7 +10,6 @@ use stead_database::rusqlite::OptionalExtension;
 use stead_event::Timestamp;
 
 const TABLE: &str = "stead_retention_holds";
-/// A hold of the default policy applies to every measurement.
 const SCHEMA: &str = "
 CREATE TABLE stead_retention_holds(
     measurement TEXT NOT NULL, keep INTEGER NOT NULL, keep_rollups INTEGER NOT NULL, until INTEGER NOT NULL
@@ -36,6 +35,16 @@ impl Ages {
         let (points, rollups, has_rollups) = policy.unwrap_or_default();
         Ok(Self { points: points.unwrap_or(FOREVER), rollups: rollups.unwrap_or(FOREVER), has_rollups })
     }
+}
+
+/// Copies the holds of the default policy to a measurement that is about to stop following it.
+pub fn inherit(db: &Store<'_>, measurement: &str) -> Result<(), Error> {
+    if measurement != DEFAULT_POLICY && exists(db, TABLE)? {
+        let sql = "INSERT INTO stead_retention_holds SELECT ?1, keep, keep_rollups, until FROM stead_retention_holds
+                   WHERE measurement = ?2 AND ?1 NOT IN (SELECT measurement FROM stead_retention)";
+        db.execute(sql, (measurement, DEFAULT_POLICY))?;
+    }
+    Ok(())
 }
 
 /// Holds the `old` ages of a measurement, if its policy is now shorter.
@@ -78,15 +87,15 @@ pub fn until(db: &Store<'_>, measurement: &str) -> Result<Option<Timestamp>, Err
         return Ok(None);
     }
 
-    let sql = "SELECT max(until) FROM stead_retention_holds WHERE measurement IN (?1, ?2) AND until > ?3";
-    let parameters = (measurement, DEFAULT_POLICY, times::nanos(db.retention_now));
+    let sql = "SELECT max(until) FROM stead_retention_holds WHERE measurement = ?1 AND until > ?2";
+    let parameters = (measurement, times::nanos(db.retention_now));
     let nanos: Option<i64> = db.query_row(sql, parameters, |row| row.get(0))?;
     Ok(nanos.map(|nanos| Timestamp::from_micros(nanos / 1000)))
 }
 
 /// An SQL expression for the age in force: a column of `policy`, or a longer one that is held for the series `s`.
 ///
-/// Its parameters are the retention time and the default policy. Like the column, it is null if nothing expires.
+/// Its parameter is the retention time. Like the column, it is null if nothing expires.
 pub fn age_in_force(db: &Store<'_>, column: &str) -> Result<String, Error> {
     if !exists(db, TABLE)? {
         return Ok(format!("policy.{column}"));
@@ -94,6 +103,6 @@ pub fn age_in_force(db: &Store<'_>, column: &str) -> Result<String, Error> {
 
     Ok(format!(
         "nullif(max(policy.{column}, (SELECT coalesce(max(held.{column}), 0) FROM {TABLE} AS held
-            WHERE held.measurement IN (s.measurement, ?2) AND held.until > ?1)), {FOREVER})"
+            WHERE held.measurement IN (s.measurement, policy.measurement) AND held.until > ?1)), {FOREVER})"
     ))
 }

@@ -65,6 +65,7 @@ impl SeriesRetention {
             (true, false) => {
                 ensure(db, "stead_series", SCHEMA)?;
                 let old = holds::Ages::of(db, measurement)?;
+                holds::inherit(db, measurement)?;
                 db.execute(
                     "INSERT OR REPLACE INTO stead_retention VALUES (?1, ?2, ?3, ?4)",
                     (measurement, keep, rollup, keep_rollups),
