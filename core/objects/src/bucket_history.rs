@@ -5,23 +5,8 @@ use stead_event::Position;
 use stead_view::Names;
 use stead_view::names::{HISTORY_DOCUMENT, discarded_until};
 
-/// The free space, in multiples of the disk reserve, that a pinned bucket must leave. Pins give way below four.
+/// The free space, in multiples of the disk reserve, that a pinned bucket must leave. Below four, pins are released.
 const PIN_RESERVES: u64 = 5;
-
-/// Refuses the writes of a pinned bucket early, because an attacker could otherwise evict the pin by filling the disk.
-fn check_room_beside_pins(context: &ReadContext, bucket: &str, bytes: u64) -> Result<(), ObjectError> {
-    let wanted = bytes.saturating_add(context.space.reserve().saturating_mul(PIN_RESERVES));
-    if context.store.has_space_for(wanted) {
-        return Ok(());
-    }
-
-    // Without limits, the history keeps the files even if the pin goes.
-    let names = context.views.names()?;
-    if names.config(bucket, HISTORY_DOCUMENT)?.is_some() && !names.folder_pins(bucket)?.is_empty() {
-        return Err(ObjectError::Full);
-    }
-    Ok(())
-}
 
 /// [`check_kept`] for a key or prefix of one bucket, which may have discarded more. Its snapshots are always complete.
 pub fn check_bucket_kept(names: &Names, bucket: &str, path: &str, at: Position) -> Result<(), ObjectError> {
@@ -58,14 +43,20 @@ pub fn is_pinned(names: &Names, bucket: &str, path: &str, at: Position) -> Resul
 
 /// Delays a write to a bucket with history limits while the node frees space, so that other buckets still have some.
 pub async fn wait_for_budget(context: &ReadContext, bucket: &str, bytes: u64) -> Result<(), ObjectError> {
-    check_room_beside_pins(context, bucket, bytes)?;
-
-    let wanted = bytes.saturating_add(context.space.reserve().saturating_mul(2));
-    if context.store.has_space_for(wanted) {
+    let with_reserves = |count: u64| bytes.saturating_add(context.space.reserve().saturating_mul(count));
+    if context.store.has_space_for(with_reserves(PIN_RESERVES))
+        || context.views.names()?.config(bucket, HISTORY_DOCUMENT)?.is_none()
+    {
         return Ok(());
     }
-    let has_limits = context.views.names()?.config(bucket, HISTORY_DOCUMENT)?.is_some();
-    if has_limits {
+
+    // An attacker could otherwise release the pin by filling the disk, and the limits would then discard the files.
+    if !context.views.names()?.folder_pins(bucket)?.is_empty() {
+        return Err(ObjectError::Full);
+    }
+
+    let wanted = with_reserves(2);
+    if !context.store.has_space_for(wanted) {
         // The write itself fails if it does not fit.
         context.make_space(wanted).await;
     }

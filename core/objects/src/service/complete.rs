@@ -96,7 +96,7 @@ impl Objects {
                 via,
             };
             self.apply_part_sources(&identity, &upload.id, &mut put)?;
-            self.append_put(&identity, put, require, expect, Default::default()).await
+            self.append_put(&identity, put, require, expect, Default::default(), None).await
         })
     }
 

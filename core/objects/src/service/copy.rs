@@ -162,7 +162,7 @@ impl Objects {
                 upload: None,
                 via,
             };
-            let done = self.append_put(&identity, put, Vec::new(), expect, stored.attached).await;
+            let done = self.append_put(&identity, put, Vec::new(), expect, stored.attached, None).await;
             drop((pin, stored.pin, reservation));
             done
         })

@@ -2,7 +2,9 @@
 
 use super::cipher::{Cipher, EncryptionMode, Secret};
 use super::ingest::{Attached, Incoming, Ingested, ingest};
-use super::{BodyError, Lock, ObjectError, Objects, PutOutput, PutRequest, Verify, rules, typed};
+use super::{
+    BodyError, Lock, ObjectError, Objects, PutOutput, PutRequest, Reservation, Verify, rules, typed,
+};
 use crate::Limits;
 use crate::SizeLimit;
 use crate::file_protocols::{Changes, Effect};
@@ -90,7 +92,6 @@ impl Objects {
             )
             .await?;
             let Ingested { cid, size, md5, checksum, attached, stripes, pin } = taken;
-            reservation.resize(size)?;
             let put = ObjectPut {
                 encryption,
                 acl: object_acl.acl,
@@ -112,13 +113,14 @@ impl Objects {
                 upload: None,
                 via,
             };
-            let done = self.append_put(&identity, put, Vec::new(), expect, attached).await;
+            let done =
+                self.append_put(&identity, put, Vec::new(), expect, attached, Some(&mut reservation)).await;
             drop((pin, reservation));
             done
         })
     }
 
-    /// Appends a put whose blocks are stored or attached. Its bytes must be reserved, or be the parts of an upload.
+    /// Appends a put whose blocks are stored or attached. Without `reservation`, the quotas must already count its bytes.
     pub(super) fn append_put<'a>(
         &'a self,
         who: &'a stead_auth::Identity,
@@ -126,6 +128,7 @@ impl Objects {
         mut require: Vec<Precondition>,
         expect: Option<Expect>,
         mut attached: Attached,
+        reservation: Option<&'a mut Reservation>,
     ) -> BoxFuture<'a, Result<PutOutput, ObjectError>> {
         Box::pin(async move {
             let (bucket, checksum) = (put.bucket.clone(), put.checksum.clone());
@@ -146,7 +149,11 @@ impl Objects {
             let asked = Lock { retention: put.retention, hold: put.hold };
             let at = self.context().now();
             put.retention = self.effective_lock(&bucket, asked, at)?.retention;
-            self.check_reserved(&bucket, [(&*put.key, Some(size))])?;
+            // Growing a reservation checks the quotas too.
+            match reservation.filter(|reservation| reservation.size() < size) {
+                Some(reservation) => reservation.resize(size)?,
+                None => self.check_reserved(&bucket, [(&*put.key, Some(size))])?,
+            }
             // An upload can outlast its access key.
             self.context().check_not_revoked(who)?;
             let draft = Draft { at, ..self.draft(who, put) };

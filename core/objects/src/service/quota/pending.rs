@@ -192,6 +192,11 @@ impl Reader {
 }
 
 impl Reservation {
+    /// The reserved size.
+    pub(crate) fn size(&self) -> u64 {
+        self.claim.size
+    }
+
     /// Makes it the reservation of a part.
     pub(crate) fn for_part(mut self, upload: EventId, number: u32) -> Self {
         self.claim.part = Some((upload, number));
