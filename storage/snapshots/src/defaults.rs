@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use stead_event::Tenant;
 use stead_module::api::{Access, Endpoint, Json, JsonBody, Service, StatusCode, get, put};
 use stead_module::auth::access::HOME_BUCKET;
 use stead_module::auth::directory::{Directory, FolderShare, SHARING_MODULE};
@@ -16,13 +17,13 @@ use stead_module::resources::Scope;
 use stead_module::state::{EventKind, Recorded, StateError, Table, Writer};
 
 const PATH: &str = "/api/v1/snapshot-defaults";
-/// Has one row, once somebody has decided.
+/// Has one row, once the set-up or an administrator has decided.
 const DEFAULTS: Table<bool> = Table::new("defaults");
 const SUBJECT: &str = "/defaults";
 const EVERY_SECS: u64 = 86_400;
 const KEEP: usize = 30;
-/// Shares are in another log, so they are polled.
-const POLL: Duration = Duration::from_secs(5);
+/// The pause before each check, which lets `stead apply` set a new share's own schedule first.
+const PAUSE: Duration = Duration::from_secs(5);
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -109,10 +110,10 @@ impl Snapshots {
         Ok(buckets)
     }
 
-    /// Schedules the buckets that have never had a schedule. Returns whether the defaults are on.
-    async fn apply_defaults(&self) -> Result<bool> {
+    /// Schedules the buckets that have never had a schedule.
+    async fn apply_defaults(&self) -> Result<()> {
         if self.defaults()? != Some(true) {
-            return Ok(false);
+            return Ok(());
         }
 
         let mut buckets = self.shared_buckets().await?;
@@ -127,7 +128,7 @@ impl Snapshots {
             let names = self.host.context().views.names()?;
             let policy = Policy::read(&names, &bucket)?;
 
-            // Snapshots would keep more than the limits that somebody has chosen for a camera's bucket, for example.
+            // Snapshots would keep more than the chosen history limits, such as those of a camera's bucket.
             let is_limited = policy.limits.period.is_some() || policy.chosen_size().is_some();
             if names.bucket(&bucket)?.is_none() || (is_limited && bucket != HOME_BUCKET) {
                 continue;
@@ -136,24 +137,27 @@ impl Snapshots {
             let schedule = SnapshotSchedule { every_secs: EVERY_SECS, keep: KEEP, calendar: None };
             self.set_schedule(&scheduler(), &bucket, Some(schedule)).await?;
         }
-        Ok(true)
+        Ok(())
     }
 
     /// Applies the defaults to later homes and shares.
     pub async fn follow_shares(self: Arc<Self>) {
         let context = self.host.context();
+        // Folder shares are in the system log.
+        let system = Tenant::system();
         loop {
-            let head = context.tail.head(&context.tenant).seq;
+            let own_position = context.views.position(&context.tenant);
+            let system_position = context.views.position(&system);
             match self.apply_defaults().await {
-                Ok(true) => {}
-                Ok(false) => {
-                    context.tail.wait_past(&context.tenant, head).await;
-                }
+                Ok(()) => tokio::select! {
+                    () = context.views.at(&context.tenant, own_position + 1) => {}
+                    () = context.views.at(&system, system_position + 1) => {}
+                },
                 Err(error) => {
                     tracing::warn!(error = %error.body.detail, "cannot schedule the default snapshots")
                 }
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(PAUSE).await;
         }
     }
 }

@@ -261,7 +261,7 @@ impl Pins {
     }
 
     /// Releases a pin to free disk space. Its alert stays, and says so.
-    pub(super) async fn give_way(&self, bucket: &str, pin: &FolderPin) -> Result<bool> {
+    pub(super) async fn release_for_space(&self, bucket: &str, pin: &FolderPin) -> Result<bool> {
         let mut change = self.begin(&detector())?;
         let Some(incident) = change.incidents.iter().find(|known| known.position == pin.position).cloned()
         else {

@@ -157,7 +157,7 @@ fn costly_pins(context: &ReadContext, buckets: BTreeSet<String>) -> Result<Vec<(
     Ok(costly)
 }
 
-/// A pin gives way before the writes of other buckets fail.
+/// A pin is released before the writes of other buckets fail.
 #[stead_module::async_trait]
 impl Discardable for Pins {
     fn discardable_bytes(&self) -> std::result::Result<u64, Failure> {
@@ -175,7 +175,7 @@ impl Discardable for Pins {
         let buckets = self.affected_buckets()?;
         let costly = stead_runtime::blocking(move || costly_pins(&context, buckets)).await?;
         match costly.into_iter().max_by_key(|(_, _, bytes)| *bytes) {
-            Some((bucket, pin, _)) => Ok(self.give_way(&bucket, &pin).await?),
+            Some((bucket, pin, _)) => Ok(self.release_for_space(&bucket, &pin).await?),
             None => Ok(false),
         }
     }

@@ -40,15 +40,6 @@ pub struct MassChange {
     pub undo_position: u64,
 }
 
-/// Quotes one argument for a POSIX shell.
-fn quote(argument: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "%+,-./:=@_".contains(c);
-    if !argument.is_empty() && argument.chars().all(is_plain) {
-        return argument.to_owned();
-    }
-    format!("'{}'", argument.replace('\'', r"'\''"))
-}
-
 impl MassChange {
     pub fn has_own_pin(&self) -> bool {
         self.pin.as_ref() == Some(&self.name)
@@ -117,6 +108,9 @@ impl Pins {
         // After a second attack, a budget may have left only the older pin's state.
         let is_kept = check_bucket_kept(names, &incident.bucket, &incident.folder, incident.position).is_ok();
         let undo_position = pin.filter(|_| !is_kept).map_or(incident.position, |pin| pin.position);
+
+        // Only a NUL cannot be quoted, and no folder or user name contains one.
+        let quote = |word: &str| shlex::try_quote(word).unwrap_or_default().into_owned();
         let path = quote(&format!("{}/{}", incident.bucket, incident.folder));
 
         Ok(Some(MassChange {
@@ -136,7 +130,7 @@ impl Pins {
         }))
     }
 
-    /// One warning for each mass change that nobody has dealt with. Also updates the metrics.
+    /// One warning for each mass change that was not undone or dismissed. Also updates the metrics.
     pub(super) fn health(&self) -> Vec<(Code, Check)> {
         let changes = match self.mass_changes() {
             Ok(changes) => changes,

@@ -11,6 +11,7 @@ use super::{Pins, WINDOW_SECS};
 use crate::service::Result;
 use std::collections::BTreeMap;
 use stead_event::{Body, Event, Position, Timestamp};
+use stead_log::archive::{kind_and_stream, read_kept};
 use stead_module::api::ApiError;
 use stead_objects::ReadContext;
 use stead_objects::restore::PROTOCOL as RESTORE;
@@ -61,8 +62,7 @@ impl Scan {
         let end = head.min(self.position + STEP_EVENTS);
         let mut deadline = None;
         while self.position < end {
-            let lines =
-                stead_log::archive::read_kept(&context.tail, &context.tenant, self.position + 1, PAGE_EVENTS);
+            let lines = read_kept(&context.tail, &context.tenant, self.position + 1, PAGE_EVENTS);
             let lines = lines.map_err(|error| ApiError::internal(error.to_string()))?;
             if lines.is_empty() {
                 return Err(ApiError::internal(format!("the log ends before position {end}")));
@@ -73,6 +73,13 @@ impl Scan {
                     self.position = end;
                     break;
                 }
+
+                // Only the events of objects matter, and others can be large.
+                if kind_and_stream(&line.bytes).is_some_and(|(kind, _)| !kind.starts_with("object.")) {
+                    self.position = line.seq;
+                    continue;
+                }
+
                 let event = line.event().map_err(|error| ApiError::internal(error.to_string()))?;
                 if event.at < now.plus_secs(-MAX_AGE_SECS) {
                     self.position = line.seq;
