@@ -75,7 +75,7 @@ impl Live {
         Ok(())
     }
 
-    /// Only `drop` deletes events. Other destinations keep them for good.
+    /// Only `drop` deletes events. Other destinations keep them permanently.
     fn log_secs(&self, values: &Values) -> u64 {
         let drops =
             self.schema.get(LOG_ARCHIVE).is_some_and(|setting| values.of(setting).as_str() == Some("drop"));

@@ -1,6 +1,6 @@
 //! Decides which lines are *routine*: a checkpoint keeps their effect, but not the lines themselves.
 //!
-//! Every event that a node writes regularly by itself must be routine, or the checkpoint grows for good.
+//! Every event that a node writes regularly by itself must be routine, or the checkpoint grows without limit.
 
 use super::LineRules;
 use crate::names::{self, SNAPSHOT_DOCUMENT};
@@ -28,7 +28,7 @@ fn is_unattended(via: &Via) -> bool {
 }
 
 pub(super) fn classify(rules: &LineRules, kind: &str, line: &Line) -> Result<Class, EventError> {
-    // This spares decoding most lines.
+    // This avoids decoding most lines.
     if ROUTINE_KINDS.iter().any(|prefix| kind.starts_with(prefix)) {
         return Ok(Class::Routine);
     }
