@@ -5,18 +5,19 @@
 
 use crate::{ObjectError, ReadContext};
 use parking_lot::Mutex;
+use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 use stead_auth::access::document::{POLICY, PUBLIC_ACCESS_BLOCK};
 use stead_event::{Body, EventId, Position};
-use stead_log::archive::{archived, read_kept};
+use stead_log::Line;
+use stead_log::archive::{archived, kind_and_stream, read_kept};
+use stead_view::names::restored_state;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// The number of positions in one part of the log.
 const PART: u64 = 4096;
-/// A line that contains neither text needs no parsing.
-const NEEDLES: [&str; 2] = ["\"source\":", "\"bucket.configured\""];
 
 /// The index of one tenant's log.
 #[derive(Default)]
@@ -46,21 +47,52 @@ impl<'a> Subject<'a> {
         Self::Copy { name: key.trim_end_matches('/').rsplit('/').next().unwrap_or_default(), size }
     }
 
-    fn of(body: &'a Body) -> Option<Self> {
-        match body {
-            Body::ObjectPut(put) => Some(Self::copy_of(split_source(put.source.as_deref()?)?.1, put.size)),
-            Body::BucketConfigured(set) if [POLICY, PUBLIC_ACCESS_BLOCK].contains(&set.name.as_str()) => {
-                Some(Self::Document { bucket: &set.bucket, name: &set.name })
-            }
-            _ => None,
-        }
-    }
-
     fn fingerprint(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         self.hash(&mut hasher);
         hasher.finish()
     }
+}
+
+/// The part of an `object.put` line that the index needs. Decoding the whole event is several times slower.
+#[derive(Deserialize)]
+struct PutLine {
+    body: Put,
+}
+
+#[derive(Deserialize)]
+struct Put {
+    bucket: String,
+    key: String,
+    size: u64,
+    source: Option<String>,
+}
+
+impl Put {
+    /// A restore, or a copy of a key onto itself, is never half of a move.
+    fn subject(&self) -> Option<Subject<'_>> {
+        let source = self.source.as_deref().filter(|source| restored_state(source).is_none())?;
+        let (bucket, key) = split_source(source)?;
+        (bucket != self.bucket || key != self.key).then(|| Subject::copy_of(key, self.size))
+    }
+}
+
+/// The fingerprint of a line's subject, if it has one.
+fn fingerprint_of(line: &Line) -> Result<Option<u64>, ObjectError> {
+    let text = std::str::from_utf8(&line.bytes).map_err(log_error)?;
+
+    if text.contains("\"source\":") && matches!(kind_and_stream(&line.bytes), Some(("object.put", _))) {
+        let put = serde_json::from_str::<PutLine>(text).map_err(log_error)?.body;
+        return Ok(put.subject().map(|subject| subject.fingerprint()));
+    }
+
+    if text.contains("\"bucket.configured\"")
+        && let Body::BucketConfigured(set) = line.event().map_err(log_error)?.body
+        && [POLICY, PUBLIC_ACCESS_BLOCK].contains(&set.name.as_str())
+    {
+        return Ok(Some(Subject::Document { bucket: &set.bucket, name: &set.name }.fingerprint()));
+    }
+    Ok(None)
 }
 
 /// The bucket and key in the `source` of a put. A key can itself contain the separator of a version id.
@@ -76,6 +108,10 @@ pub(crate) fn log_error(error: impl ToString) -> ObjectError {
     ObjectError::State(error.to_string())
 }
 
+fn end_of_part(position: Position) -> Position {
+    (position / PART + 1) * PART
+}
+
 impl Entries {
     /// Most archived lines are gone, and only reading the log again tells which.
     fn forget_archived(&mut self, archived: Position) {
@@ -88,7 +124,7 @@ impl Entries {
     fn first_gap(&self, range: &Range<Position>) -> Option<Range<Position>> {
         let first = (range.start / PART * PART).max(1);
         let start = self.read.range(..=first).next_back().map_or(first, |(_, end)| first.max(*end));
-        let end = range.end.min((start / PART + 1) * PART);
+        let end = range.end.min(end_of_part(start));
         (start < end).then_some(start..end)
     }
 
@@ -105,7 +141,9 @@ impl Entries {
     }
 
     fn read_gap(&mut self, context: &ReadContext, gap: Range<Position>) -> Result<(), ObjectError> {
-        let end = gap.end;
+        // A restore asks for one position after another, and each read of the log has a high fixed cost.
+        let log_end = context.tail.head(&context.tenant).seq + 1;
+        let end = end_of_part(gap.start).min(log_end).max(gap.end);
         let mut next = gap.start;
 
         while next < end {
@@ -115,16 +153,11 @@ impl Entries {
             next = (last.seq + 1).min(end);
 
             for line in lines.iter().take_while(|line| line.seq < end) {
-                let text = std::str::from_utf8(&line.bytes).map_err(log_error)?;
-                if NEEDLES.iter().any(|needle| text.contains(needle))
-                    && let Some(subject) = Subject::of(&line.event().map_err(log_error)?.body)
-                {
-                    self.events.insert((subject.fingerprint(), line.seq));
-                }
+                self.events.extend(fingerprint_of(line)?.map(|fingerprint| (fingerprint, line.seq)));
             }
         }
 
-        self.mark_read(gap);
+        self.mark_read(gap.start..end);
         Ok(())
     }
 }
