@@ -11,8 +11,8 @@ use std::ops::ControlFlow;
 use std::os::unix::fs::FileExt;
 use stead_event::Position;
 
-/// The number of lines between index entries.
-const INDEX_INTERVAL: u64 = 256;
+/// The distance between index entries, which limits the cost of reading a single line. Restores read one for each file.
+const INDEX_INTERVAL_BYTES: u64 = 8 << 10;
 const CHUNK: usize = 64 << 10;
 const LARGE_CHUNK: usize = 512 << 10;
 
@@ -26,7 +26,7 @@ pub(crate) struct SegmentReader {
 }
 
 enum Source {
-    /// The file, and (position, offset) of every 256th line as far as it has been read.
+    /// The file, and (position, offset) of the indexed lines as far as it has been read.
     Plain(File, Mutex<Vec<(Position, u64)>>),
     /// The file, and the frame read last.
     Sealed(SealedFile, Mutex<Option<(usize, Bytes)>>),
@@ -66,13 +66,15 @@ impl SegmentReader {
         last: Position,
         each: LineVisitor,
     ) -> Result<(), SegmentError> {
-        let (mut seq, mut offset) = {
-            let points = index.lock();
-            let after = points.partition_point(|(position, _)| *position <= from);
-            after.checked_sub(1).map_or((self.file.first, 0), |at| points[at])
-        };
+        let points = index.lock();
+        let after = |seq: Position| points.partition_point(|(position, _)| *position <= seq);
+        let (mut seq, mut offset) = after(from).checked_sub(1).map_or((self.file.first, 0), |at| points[at]);
+        let limit = points.get(after(last.max(from))).map(|(_, limit)| *limit);
+        drop(points);
+
+        let mut chunk = limit.map_or(CHUNK, |limit| ((limit - offset) as usize).min(LARGE_CHUNK));
+        let mut indexed = offset;
         let mut buffer = Vec::new();
-        let mut chunk = CHUNK;
         let mut searched = 0;
         while seq <= last {
             let Some(found) = memchr::memchr(b'\n', &buffer[searched..]) else {
@@ -97,8 +99,9 @@ impl SegmentReader {
                 }
                 start = end + 1;
                 seq += 1;
-                if (seq - self.file.first).is_multiple_of(INDEX_INTERVAL) && seq <= last {
-                    remember(index, seq, offset + start as u64);
+                if offset + start as u64 >= indexed + INDEX_INTERVAL_BYTES && seq <= last {
+                    indexed = offset + start as u64;
+                    remember(index, seq, indexed);
                 }
                 match memchr::memchr(b'\n', &buffer[start..]) {
                     Some(found) if seq <= last => end = start + found,
