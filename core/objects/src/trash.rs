@@ -8,11 +8,14 @@
 mod events;
 mod files;
 mod folders;
+mod heirs;
 mod lineage;
+mod namesakes;
 
 pub use events::{mark_folder_deletion, mark_recursive_deletion};
 pub use files::UNLINKED_PREFIX;
 pub use folders::{Entry, EntryId};
+pub use heirs::SharedStates;
 pub use lineage::FileState;
 
 use crate::restore::has_same_content;

@@ -57,7 +57,7 @@ struct EraseRequest {
     /// Up to 1,000 entries of the trash.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     ids: Option<Vec<String>>,
-    /// Has no effect: an erasure takes all versions of the deleted files, and none of any other file.
+    /// Has no effect: an erasure takes all versions of the deleted files, except those that another file has.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     all_versions: bool,
     /// Only report what would be erased.

@@ -154,6 +154,20 @@ def test_the_alert_undoes_an_attack_that_erases_and_exceeds_the_budget(cluster: 
     assert pins(node) == [("home", folder)]
 
 
+def test_an_erasure_names_the_pin_of_a_renamed_folder(cluster: Cluster) -> None:
+    node = with_box(cluster)
+    files = documents("docs/")
+    put(node, files)
+    put(node, {f"{key}.locked": content for key, content in encrypted(files).items()})
+    delete(node.s3(), "box", files)
+    change = wait_change(node, "docs/")
+
+    with send(node, node.ready, "POST", "move", {"bucket": "box", "from": "docs/", "to": "papers/"}) as response:
+        assert response.status < 300
+    report = node.json("erase", "box/papers/", "--dry-run")
+    assert (report["kept"], report["snapshots"]) == (FILES, [change["name"]])
+
+
 @pytest.mark.parametrize("hours", [0, 48])
 def test_each_pattern_is_undone(cluster: Cluster, hours: int) -> None:
     node = start_earlier(cluster, hours)
@@ -268,7 +282,7 @@ def test_every_protocol_is_watched(cluster: Cluster) -> None:
     assert contents(node, "office", "docs/") == files
 
 
-def test_a_pin_gives_way_to_other_buckets_but_not_to_its_own(small_disk: Cluster) -> None:  # noqa: F811
+def test_a_pin_is_released_for_other_buckets_but_not_for_its_own(small_disk: Cluster) -> None:  # noqa: F811
     [node] = small_disk.nodes
     client = node.s3()
     for bucket in ("box", "other"):

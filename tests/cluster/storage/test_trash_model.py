@@ -1,4 +1,4 @@
-"""Seeded writes, deletions, renames, reused names and restores by several users, against an in-memory trash.
+"""Seeded writes, deletions, renames, reused names, restores and erasures by several users, against an in-memory trash.
 
 Every write has unique content, and a unique size by which listings identify it. STEAD_MODEL_SEEDS selects other seeds.
 """
@@ -13,6 +13,7 @@ from urllib.parse import quote
 import pytest
 from conftest import made
 from nodes import Node
+from test_file_trash import version_sizes
 from test_restore_path import contents, position
 from test_sharing import Member
 
@@ -44,6 +45,13 @@ class Model:
     files: dict[str, bytes] = field(default_factory=dict)
     # Oldest first.
     trash: list[Deletion] = field(default_factory=list)
+    # The sizes of the versions that a file with some content must have, whatever renamed or restored it.
+    versions: dict[bytes, set[int]] = field(default_factory=dict)
+
+    def write(self, key: str, content: bytes) -> None:
+        earlier = self.versions[self.files[key]] if key in self.files else set()
+        self.versions[content] = earlier | {len(content)}
+        self.files[key] = content
 
     def delete(self, key: str) -> None:
         self.trash.append(Deletion(key, self.files.pop(key)))
@@ -73,6 +81,7 @@ class Model:
 class Moment:
     position: str
     files: dict[str, bytes]
+    folders: list[str]
     # The member who made the step that led here.
     actor: Member | None
 
@@ -94,7 +103,11 @@ class Run:
             owner.put(self.root + folder, b"")
         for guest in guests:
             owner.share(self.root, user=guest.name, writable=True)
-        self.moments = [Moment(position(node, "home"), {}, None)]
+        self.moments: list[Moment] = []
+        self.remember(None)
+
+    def remember(self, actor: Member | None) -> None:
+        self.moments.append(Moment(position(self.node, "home"), dict(self.model.files), list(self.folders), actor))
 
     def any_key(self) -> str:
         return self.random.choice(["", *self.folders]) + self.random.choice(NAMES)
@@ -102,7 +115,7 @@ class Run:
     def write(self, member: Member) -> str:
         key = self.any_key()
         self.serial += 1
-        self.model.files[key] = b"." * self.serial
+        self.model.write(key, b"." * self.serial)
         member.put(self.root + key, self.model.files[key])
         return key
 
@@ -136,8 +149,6 @@ class Run:
 
         self.move(member, old, new)
         self.model.rename_folder(old, new)
-        # The model restores no folder names, so it goes back no further than this step.
-        self.moments.clear()
         return f"{old} {new}"
 
     def undelete(self, member: Member) -> str | None:
@@ -154,25 +165,52 @@ class Run:
         self.model.files[key] = deletion.content
         return f"{deletion.key} {key}"
 
-    def restore(self, member: Member) -> str:
-        moment = self.random.choice(self.moments[-12:])
-        report = member.ok("POST", "restore", {"bucket": "home", "path": self.root, "at": moment.position})
+    def erase(self, member: Member) -> str | None:
+        owner = self.members[0]
+        entries = self.entries(owner)
+        if member is not owner or not entries:
+            return None
+
+        entry = self.random.choice(entries)
+        before = self.check_versions()
+        owner.ok("POST", "erase", {"bucket": "home", "ids": [entry["id"]]})
+        assert self.check_versions() == before, self.steps
+
+        self.model.take_from_trash(Deletion(entry["key"].removeprefix(self.root), b"." * entry["size"]))
+        # The earlier moments are no longer complete.
+        self.moments.clear()
+        return entry["key"]
+
+    def return_to(self, member: Member, moment: Moment, request: dict) -> dict:
+        report = member.ok("POST", "restore", request)
         assert (report["kept"], report["failed"], report["closed"]) == (0, 0, 0), (report, self.steps)
 
-        before = dict(self.model.files)
+        # The node may rename a folder back, or copy its files and trash the originals.
+        for change in report["changes"]:
+            if change["action"] == "rename":
+                self.model.rename_folder(change["from"].removeprefix(self.root), change["key"].removeprefix(self.root))
         self.model.restore(moment.files)
+        self.folders = list(moment.folders)
+        return report
+
+    def restore(self, member: Member) -> str:
+        before = self.moments[-1]
+        moment = self.random.choice(self.moments[-12:])
+        report = self.return_to(member, moment, {"bucket": "home", "path": self.root, "at": moment.position})
         if not report["undo"] or self.random.random() < 0.7:
             return moment.position
 
         self.check(member)
-        self.moments.append(Moment(position(self.node, "home"), dict(self.model.files), member))
-        member.ok("POST", "restore", report["undo"])
-        self.model.restore(before)
+        self.remember(member)
+        self.return_to(member, before, report["undo"])
         return f"{moment.position}, undone"
 
     def restore_by(self, member: Member) -> str:
         actor = self.random.choice(self.members)
         moments = self.moments[-self.random.randint(1, 12) :]
+        # The model compares files by key, so it goes back no further than the last rename of a folder.
+        while any(moment.folders != self.folders for moment in moments):
+            del moments[0]
         wanted = dict(self.model.files)
         kept = set()
 
@@ -202,10 +240,12 @@ class Run:
     def entries(self, member: Member) -> list[dict]:
         page = member.ok("GET", f"deleted/home?prefix={quote(self.root, safe='')}")
         assert page.get("next") is None
-        return page["items"]
+        # The model has no entries for the markers of folders.
+        return [entry for entry in page["items"] if not entry["key"].endswith("/")]
 
     def check(self, member: Member) -> None:
-        files = {key: content for key, content in contents(self.node, "home", self.root).items() if content}
+        listed = self.members[0].s3.list_objects_v2(Bucket="home", Prefix=self.root)["Contents"]
+        files = {item["Key"].removeprefix(self.root): b"." * item["Size"] for item in listed if item["Size"]}
         assert files == self.model.files, self.steps
 
         entries = self.entries(member)
@@ -213,8 +253,16 @@ class Run:
         assert found == Counter((deletion.key, len(deletion.content)) for deletion in self.model.trash), self.steps
         assert len({entry["id"] for entry in entries}) == len(entries)
 
+    def check_versions(self) -> dict[str, list[int]]:
+        """Returns the sizes of each file's versions."""
+        found = {key: version_sizes(self.members[0], self.root + key) for key in self.model.files}
+        for key, content in self.model.files.items():
+            assert self.model.versions[content] <= set(found[key]), (key, self.steps)
+        return found
+
     def step(self) -> None:
-        weights = {self.write: 8, self.delete: 8, self.rename: 8, self.rename_folder: 1, self.undelete: 2, self.restore: 2, self.restore_by: 2}
+        weights = {self.write: 8, self.delete: 8, self.rename: 8, self.rename_folder: 1}
+        weights |= {self.undelete: 2, self.erase: 3, self.restore: 2, self.restore_by: 2}
         (action,) = self.random.choices(list(weights), list(weights.values()))
         member = self.random.choice(self.members)
         if (description := action(member)) is None:
@@ -222,7 +270,7 @@ class Run:
 
         self.steps.append(f"{member.name} {action.__name__} {description}")
         self.check(member)
-        self.moments.append(Moment(position(self.node, "home"), dict(self.model.files), member))
+        self.remember(member)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -233,3 +281,5 @@ def test_the_trash_agrees_with_a_model(node: Node, members: list[Member], seed: 
 
     assert node.json("view", "rebuild")["equal"]
     run.check(members[0])
+    run.check_versions()
+    assert {key: content for key, content in contents(node, "home", run.root).items() if content} == run.model.files

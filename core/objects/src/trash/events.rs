@@ -80,7 +80,7 @@ impl Trash<'_> {
         Ok(self.removals.borrow().get(&position).cloned().flatten())
     }
 
-    /// Reads the events of some keys' deletions ahead. One read of the log costs as much as hundreds of lines.
+    /// Reads the events of some keys' deletions ahead. In the order of the keys, each could decompress another part of the log.
     pub(super) fn read_removals(&self, keys: &[String]) -> Result<(), ObjectError> {
         if self.removals.borrow().len() > MAX_CACHED_REMOVALS {
             self.removals.borrow_mut().clear();

@@ -7,7 +7,7 @@ use super::events::Removal;
 use crate::ObjectError;
 use crate::log_index::split_source;
 use crate::restore::has_same_content;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 use stead_auth::access::files::parent;
 use stead_event::{Position, Timestamp};
@@ -34,6 +34,9 @@ pub(super) struct File {
     pub states: Vec<ObjectRecord>,
     /// The key and position of each copy that an editor set aside while it saved the file.
     pub backups: Vec<(String, Position)>,
+    /// The positions of the states that copied another file of this name. Each has the position of its original, if that is
+    /// at the same location.
+    pub restores: BTreeMap<Position, Option<Position>>,
     /// `None` while it has the name.
     pub end: Option<End>,
 }
@@ -66,7 +69,7 @@ impl File {
 }
 
 impl End {
-    fn renamed_to(&self) -> Option<&str> {
+    pub fn renamed_to(&self) -> Option<&str> {
         self.removal.as_ref()?.renamed_to.as_deref()
     }
 
@@ -194,34 +197,33 @@ impl Trash<'_> {
             .iter()
             .enumerate()
             .flat_map(|(index, file)| file.states.iter().map(move |state| (index, state)));
-        let states = Vec::from_iter(states);
 
         let mut restores = Vec::new();
         let mut newest = HashMap::<(&str, u64), (usize, &ObjectRecord)>::new();
         for (index, state) in states {
-            let Some((earlier_index, earlier)) =
-                newest.insert((state.etag.as_str(), state.size), (index, state))
-            else {
-                continue;
-            };
-            let file = &files[earlier_index];
-            let is_last = earlier_index != index && file.last().is_some_and(|last| last.seq == earlier.seq);
-            let (Some(end), Some(source)) = (file.end.as_ref().filter(|_| is_last), source_key(state)) else {
+            let earlier = newest.insert((state.etag.as_str(), state.size), (index, state));
+            let Some(source) = source_key(state) else {
                 continue;
             };
 
-            // The source can be the key of any time, if a folder above it was renamed.
-            for position in [earlier.seq, end.position, state.seq] {
-                if has_same_content(state, earlier) && self.locations.at(position).locate(source)? == location
-                {
-                    restores.push((earlier_index, state.seq));
-                    break;
-                }
+            let original = earlier.filter(|(_, earlier)| has_same_content(state, earlier));
+            let is_restore = match original {
+                // The source can be the key of any time, if a folder above it was renamed.
+                Some((file, _)) => file != index && self.keys_of(location)?.contains(source),
+                // The original may have left with a renamed folder.
+                None => self.locations.at(state.seq).locate(source)? == location,
+            };
+            if is_restore {
+                restores.push((index, state.seq, original.map(|(file, earlier)| (file, earlier.seq))));
             }
         }
 
-        for (index, position) in restores {
-            if let Some(end) = files[index].end.as_mut().filter(|end| !end.is_rename()) {
+        for (index, position, original) in restores {
+            files[index].restores.insert(position, original.map(|(_, written)| written));
+            if let Some((file, written)) = original
+                && files[file].last().is_some_and(|last| last.seq == written)
+                && let Some(end) = files[file].end.as_mut().filter(|end| !end.is_rename())
+            {
                 end.restored_by = Some(position);
             }
         }

@@ -1,10 +1,13 @@
 //! Follows a file back through its renames and restores, to find all of its versions.
+//!
+//! A restored file has the versions up to the one that it restored. It can [share](super::heirs) them with other files.
 
 use super::files::{File, UNLINKED_PREFIXES, source_key};
 use super::{Deletion, Status, Trash};
 use crate::ObjectError;
 use crate::moves::changes_owner;
-use std::collections::BTreeSet;
+use crate::restore::has_same_content;
+use std::collections::HashMap;
 use stead_auth::access::files::parent;
 use stead_event::Position;
 use stead_view::ObjectRecord;
@@ -20,7 +23,7 @@ pub struct FileState {
 }
 
 /// A location, and the position of a state there.
-type Link = (String, Position);
+pub(super) type Link = (String, Position);
 
 impl Trash<'_> {
     /// The versions of the file that has a key, or had it last, under all of its names.
@@ -52,22 +55,31 @@ impl Trash<'_> {
         Ok(found)
     }
 
-    fn follow(&self, mut pending: Vec<Link>, with_temporary: bool) -> Result<Vec<FileState>, ObjectError> {
+    pub(super) fn follow(
+        &self,
+        mut pending: Vec<Link>,
+        with_temporary: bool,
+    ) -> Result<Vec<FileState>, ObjectError> {
         let mut found = Vec::new();
-        let mut visited = BTreeSet::new();
+        // The number of states that were taken from each file, by the position of its first one.
+        let mut taken = HashMap::new();
         while let Some((location, position)) = pending.pop() {
             let files = self.files_at(&location)?;
             let Some(file) = files.iter().find(|file| file.contains(position)) else {
                 continue;
             };
-            if !visited.insert(file.states[0].seq) {
+
+            // The last version stands for the whole file, including newer ones that were deleted by their ids.
+            let is_last = file.last().is_some_and(|last| last.seq == position);
+            let end = file.states.partition_point(|state| is_last || state.seq <= position);
+            let start = taken.get(&file.states[0].seq).copied().unwrap_or(0);
+            if start >= end {
                 continue;
             }
+            taken.insert(file.states[0].seq, end);
 
-            for (index, state) in file.states.iter().enumerate() {
-                if state.source.is_some() {
-                    pending.extend(self.restored_from(&location, &files, state)?);
-                }
+            for (index, state) in file.states.iter().enumerate().take(end).skip(start) {
+                pending.extend(self.restored_from(&location, file, state)?);
                 // A rename over an existing file is how editors save, and the temporary file has no versions of interest.
                 if index == 0 || with_temporary {
                     pending.extend(self.renamed_from(state)?);
@@ -75,39 +87,52 @@ impl Trash<'_> {
                 found.push(FileState { location: location.clone(), record: state.clone() });
             }
             if with_temporary {
-                pending.extend(self.discarded_backups(file)?);
+                let until = file.states.get(end).map_or(Position::MAX, |next| next.seq);
+                pending
+                    .extend(self.discarded_backups(file)?.into_iter().filter(|(_, copied)| *copied < until));
             }
         }
         Ok(found)
     }
 
-    /// The last state of the deleted file that `state` restored. `files` are those of its own location.
+    /// The state of another file that `state` restored.
     fn restored_from(
         &self,
         location: &str,
-        files: &[File],
+        file: &File,
         state: &ObjectRecord,
     ) -> Result<Option<Link>, ObjectError> {
-        if let Some((key, written)) = state.source.as_deref().and_then(restored_state)
-            && restored_at(self.names, written)? == Some(state.seq)
-        {
-            let origin = self.locations.at(written).locate(key)?;
-            let from = self.locations.key(&origin)?;
-            let to = self.locations.key(location)?;
-
-            // The history in another home is not this file's to show or to erase.
-            return Ok((!changes_owner(self.bucket, &from, &to)).then_some((origin, written)));
-        }
-
-        let is_restored =
-            |file: &&File| file.end.as_ref().is_some_and(|end| end.restored_by == Some(state.seq));
-        let Some(last) = files.iter().find(is_restored).and_then(File::last) else {
+        let named = state.source.as_deref().and_then(restored_state);
+        let original = match (named, file.restores.get(&state.seq)) {
+            (Some((key, written)), _) if restored_at(self.names, written)? == Some(state.seq) => {
+                Some((self.locations.at(written).locate(key)?, written))
+            }
+            (_, Some(Some(written))) => Some((location.to_owned(), *written)),
+            (_, Some(None)) => self.original_elsewhere(location, state)?,
+            (_, None) => None,
+        };
+        let Some((origin, written)) = original else {
             return Ok(None);
         };
 
-        // A history belongs to one file. If it was restored under another name, this is only a copy.
-        let is_taken = restored_at(self.names, last.seq)?.is_some();
-        Ok((!is_taken).then(|| (location.to_owned(), last.seq)))
+        // The history in another home is not this file's to show or to erase.
+        let from = self.locations.key(&origin)?;
+        let to = self.locations.key(location)?;
+        Ok((!changes_owner(self.bucket, &from, &to)).then_some((origin, written)))
+    }
+
+    /// The newest earlier state with the same content, among those that a folder's rename has taken from its key.
+    fn original_elsewhere(&self, location: &str, state: &ObjectRecord) -> Result<Option<Link>, ObjectError> {
+        let is_original = |earlier: &&ObjectRecord| {
+            earlier.seq < state.seq && !earlier.marker && has_same_content(state, earlier)
+        };
+
+        let mut newest = None;
+        for namesake in self.namesakes(location)? {
+            let states = self.locations.states(&namesake)?;
+            newest = newest.max(states.iter().find(is_original).map(|original| (original.seq, namesake)));
+        }
+        Ok(newest.map(|(position, namesake)| (namesake, position)))
     }
 
     /// The last state under the previous name, if a rename wrote `state`.

@@ -28,7 +28,8 @@ pub(crate) fn needed_positions(
             let end = state.superseded.map(|(position, _)| position);
             positions.extend(end);
             match state.marker {
-                true => ends.extend((table == TableId::Versions).then_some(state.seq)),
+                // An erasure can remove the state that a marker ended, and keep earlier versions of that file.
+                true => ends.push(state.seq),
                 false => {
                     writes.push(state.seq);
                     ends.extend(end);

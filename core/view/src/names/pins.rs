@@ -2,7 +2,7 @@
 //!
 //! It is stored among its bucket's snapshots, under a name that no snapshot can have.
 
-use super::locations::Layout;
+use super::locations::{Layout, Locations};
 use super::stored::StoredObject;
 use super::{Names, ObjectRecord, SNAPSHOT_DOCUMENT, read, rows};
 use crate::error::ViewError;
@@ -29,10 +29,14 @@ impl FolderPin {
         format!("{} {}", self.position, self.folder)
     }
 
-    /// Whether it keeps a state whose key was `key` at the pin's position.
-    pub fn keeps(&self, key: &str, state: &ObjectRecord) -> bool {
-        let stood = state.seq <= self.position && state.superseded.is_none_or(|(end, _)| end > self.position);
-        stood && self.needs(key)
+    /// Whether it keeps a state at a location, even if the folder has been renamed since.
+    pub fn keeps(
+        &self,
+        locations: &Locations,
+        location: &str,
+        state: &ObjectRecord,
+    ) -> Result<bool, ViewError> {
+        Ok(state.existed_at(self.position) && self.needs(&locations.at(self.position).key(location)?))
     }
 
     /// A restore also needs the permissions of the folders above.

@@ -84,6 +84,11 @@ impl ObjectRecord {
         self.cid.into_iter().chain(self.stripes)
     }
 
+    /// Whether it was written, and not yet superseded, at a position.
+    pub fn existed_at(&self, position: Position) -> bool {
+        self.seq <= position && self.superseded.is_none_or(|(end, _)| end > position)
+    }
+
     /// Whether Object Lock forbids its deletion at `now`. `bypass` overrides only governance retention.
     pub fn is_locked(&self, now: Timestamp, bypass: bool) -> bool {
         self.hold || self.retention.is_some_and(|retention| retention.is_in_force(now, bypass))

@@ -16,7 +16,7 @@ const MAX_PRINTED_NAMES: usize = 10;
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Copies {
-    /// The snapshots that keep some of the content, oldest first, and then the folder pins as `pin ID`.
+    /// The snapshots that keep some of the content, oldest first, and then the folder pins.
     pub snapshots: Vec<String>,
     /// Whether a backup has run since some of the content was stored. It keeps that content until it is pruned.
     pub in_backups: bool,
@@ -43,13 +43,8 @@ impl Erasure<'_> {
         };
 
         for snapshot in self.names.snapshots(self.bucket)? {
-            let contains = |state: &&FileState| {
-                let state = &state.record;
-                let ended = state.superseded.map_or(u64::MAX, |(position, _)| position);
-                (state.seq..ended).contains(&snapshot.position)
-            };
-            if states.iter().any(contains) && self.may.snapshot(self.bucket, Some(snapshot.position)).is_ok()
-            {
+            let is_kept = states.iter().any(|state| state.record.existed_at(snapshot.position));
+            if is_kept && self.may.snapshot(self.bucket, Some(snapshot.position)).is_ok() {
                 copies.snapshots.push(snapshot.name);
             }
         }
@@ -57,8 +52,8 @@ impl Erasure<'_> {
         if let Some(locations) = self.names.locations(self.bucket, None)? {
             for pin in self.names.folder_pins(self.bucket)? {
                 for state in &states {
-                    if pin.keeps(&locations.key(&state.location)?, &state.record) {
-                        copies.snapshots.push(format!("pin {}", pin.id));
+                    if pin.keeps(&locations, &state.location, &state.record)? {
+                        copies.snapshots.push(pin.id.clone());
                         break;
                     }
                 }

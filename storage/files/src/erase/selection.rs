@@ -9,8 +9,8 @@ use stead_module::auth::access::Action;
 use stead_module::codes;
 use stead_objects::ObjectError;
 use stead_objects::trash::{Deletion, FileState, Sees, Status, Trash};
+use stead_view::Names;
 use stead_view::names::Erase;
-use stead_view::{Names, ObjectRecord};
 
 /// Keep an event small, even with the longest keys.
 const LOCATIONS_PER_EVENT: usize = 100;
@@ -26,6 +26,8 @@ pub struct Selection {
     pub kept: u64,
     /// By the position at which they were written.
     pub states: BTreeMap<Position, FileState>,
+    /// The locations of the states that only leave the trash, because they are versions of other files.
+    hidden: BTreeMap<Position, String>,
 }
 
 /// The visible deletions that a request names. Keys without one are skipped.
@@ -73,57 +75,76 @@ impl Selection {
         let pins = names.folder_pins(bucket)?;
         let locations = names.locations(bucket, None)?;
         let locations = locations.ok_or_else(|| ObjectError::NoSuchBucket(bucket.to_owned()))?;
-        let is_kept = |key: &str, state: &ObjectRecord| {
-            let ended = state.superseded.map_or(Position::MAX, |(position, _)| position);
-            let is_in_snapshot =
-                snapshots.iter().any(|snapshot| (state.seq..ended).contains(&snapshot.position));
-            state.listed || is_in_snapshot || pins.iter().any(|pin| pin.keeps(key, state))
-        };
+
+        let copies = unlinked_copies(trash, deletions)?;
+        let mut files = Vec::new();
+        let mut erased = BTreeSet::new();
+        for deletion in deletions.iter().chain(&copies) {
+            files.push((deletion, trash.states(deletion)?));
+            // S3 versions are not history, and may be locked.
+            if !trash.last_state(deletion)?.listed {
+                erased.insert(deletion.id);
+            }
+        }
+
+        let erased_files = files.iter().filter(|(deletion, _)| erased.contains(&deletion.id));
+        let shared =
+            trash.shared_states(&Vec::from_iter(erased_files.flat_map(|(_, states)| states)), &erased)?;
 
         let mut selection = Self::default();
-        let copies = unlinked_copies(trash, deletions)?;
-        for deletion in deletions.iter().chain(&copies) {
-            let mut states = trash.states(deletion)?;
-            let mut has_kept_state = false;
-            for FileState { location, record } in &states {
+        for (deletion, states) in files {
+            let is_erased = erased.contains(&deletion.id);
+            let mut has_kept_state = !is_erased;
+            for state in states {
+                let FileState { location, record } = &state;
                 let key = locations.key(location)?;
                 may.object(Action::DeleteObject, bucket, &key, None)?;
                 may.not_denied(Action::DeleteObjectVersion, bucket, &key)?;
-                has_kept_state |= is_kept(&key, record);
+
+                if is_erased && shared.last_versions.contains(&record.seq) {
+                    selection.hidden.insert(record.seq, location.clone());
+                }
+                if !is_erased || shared.positions.contains(&record.seq) {
+                    continue;
+                }
+
+                has_kept_state |= record.listed;
+                has_kept_state |= snapshots.iter().any(|snapshot| record.existed_at(snapshot.position));
+                for pin in &pins {
+                    has_kept_state |= pin.keeps(&locations, location, record)?;
+                }
+                if !record.listed {
+                    selection.states.insert(record.seq, state);
+                }
             }
 
             let is_counted = deletion.is_listed() && deletion.is_file();
             selection.kept += u64::from(is_counted && has_kept_state);
-            // S3 versions are not history, and may be locked.
-            if trash.last_state(deletion)?.listed {
-                continue;
-            }
-
-            if is_counted {
+            if is_counted && is_erased {
                 selection.files += 1;
                 selection.bytes += deletion.size;
             }
-            states.retain(|state| !state.record.listed);
-            selection.states.extend(states.into_iter().map(|state| (state.record.seq, state)));
         }
         Ok(selection)
     }
 
     /// The events erase the oldest states first, so that an interruption cannot leave an earlier version in the trash.
     pub fn events(&self, bucket: u64) -> Vec<Erase> {
+        let removed = self.states.iter().map(|(written, state)| (written, &state.location));
+        let mut states = BTreeMap::from_iter(removed.chain(&self.hidden)).into_iter().peekable();
+
         let mut events = Vec::new();
-        let mut states = self.states.iter().peekable();
         while states.peek().is_some() {
             let mut locations = BTreeSet::new();
             let mut chunk = Vec::new();
             while locations.len() < LOCATIONS_PER_EVENT
                 && chunk.len() < STATES_PER_EVENT
-                && let Some((written, state)) = states.next()
+                && let Some((written, location)) = states.next()
             {
-                locations.insert(state.location.as_str());
-                chunk.push((state.location.as_str(), *written));
+                locations.insert(location.as_str());
+                chunk.push((location.as_str(), *written));
             }
-            events.push(Erase::new(bucket, chunk));
+            events.push(Erase::new(bucket, chunk).keeping(|written| self.hidden.contains_key(written)));
         }
         events
     }

@@ -26,6 +26,9 @@ pub struct Erase {
     /// Selects the states that were written at these positions.
     #[serde(default)]
     written: BTreeSet<Position>,
+    /// The positions of the states that only leave the trash, because they are also versions of another file.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    shared: BTreeSet<Position>,
 }
 
 impl Erase {
@@ -33,7 +36,14 @@ impl Erase {
     pub fn new<'a>(bucket: u64, states: impl IntoIterator<Item = (&'a str, Position)>) -> Self {
         let (locations, written): (BTreeSet<_>, BTreeSet<_>) = states.into_iter().unzip();
         let locations = locations.into_iter().map(str::to_owned).collect();
-        Self { erase_bucket: bucket, locations, through: 0, written }
+        Self { erase_bucket: bucket, locations, through: 0, written, shared: BTreeSet::new() }
+    }
+
+    /// Keeps those of the selected states that `is_shared` accepts, and only takes them out of the trash.
+    #[must_use]
+    pub fn keeping(mut self, is_shared: impl Fn(&Position) -> bool) -> Self {
+        self.shared = self.written.iter().copied().filter(is_shared).collect();
+        self
     }
 
     /// The event's body.
@@ -56,6 +66,15 @@ impl Erase {
         let mut retained = Retained::default();
         for location in &event.locations {
             for state in event.states(tables, location)? {
+                if event.shared.contains(&state.written) {
+                    // The mark of a restore also hides the state, and links it to the restored file.
+                    let mark = outdated_mark(state.written);
+                    if tables.get(TableId::Retention, &mark, |_| Ok(()))?.is_none() {
+                        tables.put(TableId::Retention, &mark, &[])?;
+                    }
+                    continue;
+                }
+
                 // Another file of a folder needs the folder's last permissions when it is restored.
                 let is_folder = state.size == 0 && location.ends_with('/');
                 if is_folder || retained.contains(&*tables, &state.row)? {
