@@ -8,6 +8,7 @@ pub mod api;
 mod apply;
 pub mod cli;
 mod folders;
+mod mistakes;
 mod plan;
 mod scope;
 mod snapshot;

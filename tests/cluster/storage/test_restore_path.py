@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Iterator
 
 import pytest
-from accounts import ok
+from accounts import ok, send
 from conftest import made
 from nodes import Node
 from shares import Dav, mounted
@@ -15,7 +15,6 @@ from test_renames import LARGE
 from test_restore_readers import LOCK
 from test_sharing import Member, family  # noqa: F401
 
-FUTURE = "2999-01-01T00:00:00Z"
 Shared = tuple[Member, Member, str]
 
 
@@ -46,6 +45,19 @@ class Bucket:
     def files(self) -> dict[str, bytes]:
         return contents(self.node, self.name)
 
+    def versions(self, key: str) -> list[dict]:
+        return ok(self.node, self.node.ready, "GET", f"file-versions/{self.name}/{key}")["items"]
+
+    def trash(self) -> list[dict]:
+        return ok(self.node, self.node.ready, "GET", f"deleted/{self.name}")["items"]
+
+    def erase(self, **selection: object) -> None:
+        ok(self.node, self.node.ready, "POST", "erase", {"bucket": self.name, **selection})
+
+    def had(self, key: str, at: str) -> bool:
+        with send(self.node, self.node.ready, "GET", f"objects/{self.name}/{key}?at={at}") as response:
+            return response.status == 200
+
     def now(self) -> str:
         return position(self.node, self.name)
 
@@ -59,8 +71,7 @@ def box(node: Node) -> Bucket:
 
 
 def position(node: Node, bucket: str) -> str:
-    request = {"bucket": bucket, "path": "unused/", "at": FUTURE, "dry_run": True}
-    return str(ok(node, node.ready, "POST", "restore", request)["position"])
+    return str(ok(node, node.ready, "GET", f"objects/{bucket}?limit=1")["position"])
 
 
 def contents(node: Node, bucket: str, prefix: str = "") -> dict[str, bytes]:
@@ -195,6 +206,102 @@ def test_an_older_file_never_ends_up_only_in_the_trash(node: Node, box: Bucket) 
     assert box.files() == {"outside": b"only copy", "d/reused": b"second", "d/kept": b"kept"}
 
 
+def sizes(versions: list[dict]) -> list[int]:
+    return [version["size"] for version in versions]
+
+
+@pytest.mark.parametrize("how", ["restore", "by", "snapshot", "copy", "undelete", "moved folder", "copy after a move", "key by key"])
+def test_a_restored_file_keeps_its_versions_when_the_renamed_one_is_erased(node: Node, box: Bucket, how: str) -> None:
+    box.put({"d/t": b"1", "d/other": b"other", "top/": b""})
+    draft = box.now()
+    box.put({"d/t": b"22"})
+    good = box.now()
+    if how == "snapshot":
+        node.run("snapshot", "create", box.name, "good")
+
+    box.put({"d/t": b"333"})
+    damaged = box.now()
+    box.move("d/t", "d/t.locked")
+    if how in ("moved folder", "copy after a move"):
+        box.move("d/", "top/d/")
+
+    key = "d/t"
+    if how in ("restore", "moved folder"):
+        box.restore("", good)
+    elif how == "by":
+        box.restore("", good, "--by", box.versions("d/other")[0]["actor"])
+    elif how == "snapshot":
+        node.run("snapshot", "restore", box.name, "good")
+    elif how == "key by key":
+        rule = {"ID": "old", "Status": "Enabled", "Filter": {"Prefix": "d/"}, "Expiration": {"Days": 30}}
+        box.s3.put_bucket_lifecycle_configuration(Bucket=box.name, LifecycleConfiguration={"Rules": [rule]})
+        box.move("d/", "e/")
+        box.restore("e/", good)
+        key = "e/t"
+    else:
+        path = f"{box.name}/d/t"
+        node.run(*(["undelete", path] if how == "undelete" else ["cp", "--at", good, path, f"stead:{path}"]))
+        box.delete("d/t.locked", "top/d/t.locked")
+
+    box.erase(prefix="")
+    assert box.trash() == []
+    assert sizes(box.versions(key)) == ([3, 2, 1] if how == "undelete" else [2, 1])
+    assert box.had("d/t", draft) and box.had("d/t", damaged) == (how == "undelete")
+
+    # The shared versions go with the last file that has them.
+    box.delete(key)
+    box.erase(prefix="")
+    assert box.trash() == [] and not box.had("d/t", draft)
+
+
+def test_an_erasure_keeps_the_versions_of_another_entry(node: Node, box: Bucket) -> None:
+    for key, erased, expected in [("a", 0, [3, 2, 1]), ("b", 1, [2, 1])]:
+        box.put({key: b"1"})
+        box.put({key: b"22"})
+        at = box.now()
+        box.put({key: b"333"})
+        box.delete(key)
+        box.restore(key, at)
+        box.delete(key)
+
+        entries = box.trash()
+        box.erase(ids=[entries.pop(erased)["id"]])
+        assert box.trash() == entries
+        node.run("undelete", f"{box.name}/{key}")
+        assert sizes(box.versions(key)) == expected
+
+
+@pytest.mark.parametrize("survivor", ["t", "t.locked"])
+def test_an_undo_keeps_a_file_whose_other_name_is_erased(node: Node, box: Bucket, survivor: str) -> None:
+    box.put({"t": b"1", "deleted": b"1"})
+    at = box.now()
+    box.put({"t": b"22"})
+    box.move("t", "t.partial")
+    box.move("t.partial", "t.locked")
+    box.delete("deleted")
+
+    report = box.restore("", at)
+    if survivor == "t.locked":
+        report = ok(node, node.ready, "POST", "restore", report["undo"])
+    box.erase(keys=["t", "t.locked"])
+
+    undone = ok(node, node.ready, "POST", "restore", report["undo"])
+    assert actions(undone) == {survivor: "keep", "deleted": "trash" if survivor == "t" else "restore"}
+    assert sizes(box.versions(survivor)) == ([1] if survivor == "t" else [2, 1])
+
+
+@pytest.mark.parametrize("count", [2, LARGE])
+def test_a_versioned_folder_leaves_its_entries_behind_at_every_size(box: Bucket, count: int) -> None:
+    box.s3.put_bucket_versioning(Bucket=box.name, VersioningConfiguration={"Status": "Enabled"})
+    box.put({f"a/{number}": b"1" for number in range(count)})
+    box.put({"a/1": b"22"})
+    box.delete("a/0")
+    (entry,) = box.trash()
+
+    box.move("a/", "b/")
+    assert (box.trash(), sizes(box.versions("b/1"))) == ([entry], [2, 1])
+
+
 def test_a_time_without_history_needs_a_snapshot(node: Node, box: Bucket) -> None:
     box.put({"a": b"first"})
     node.run("snapshot", "create", box.name, "good")
@@ -210,11 +317,41 @@ def test_a_time_without_history_needs_a_snapshot(node: Node, box: Bucket) -> Non
     assert box.files() == {"a": b"first"}
 
 
-@pytest.mark.parametrize(("at", "message"), [("soon", "is not a time"), ("999999999", "is not a time"), ("2001-01-01", "did not exist")])
-def test_an_invalid_time_changes_nothing(node: Node, box: Bucket, at: str, message: str) -> None:
+def test_a_mistake_is_an_error_and_changes_nothing(node: Node, box: Bucket) -> None:
+    at = box.now()
     box.put({"a": b"content"})
-    assert message in node.run("restore", box.name, "--at", at, check=False).stderr
+
+    for path, options, message in [
+        ("", ["--at", "soon"], "is not a time"),
+        ("", ["--at", "999999999"], "is not a time"),
+        ("", ["--at", "2001-01-01"], "did not exist"),
+        ("", ["--at", "2999-01-01"], "is in the future"),
+        ("b", ["--at", at], "does not exist"),
+        ("a/", ["--at", at, "--dry-run"], "does not exist"),
+        ("a", ["--at", at, "--by", "bne"], "is not a known user"),
+    ]:
+        result = node.run("restore", f"{box.name}/{path}", *options, check=False)
+        assert result.returncode and message in result.stderr, options
     assert box.files() == {"a": b"content"}
+
+    # A restore can be repeated after it has trashed its path.
+    assert [box.restore("a", at)["trashed"] for _ in range(2)] == [1, 0]
+
+
+def test_by_knows_users_without_changes_and_deleted_users(node: Node, shared: Shared) -> None:  # noqa: F811
+    ana, ben, folder = shared
+    request = {"bucket": "home", "path": folder, "at": position(node, "home"), "by": ben.name}
+    assert ana.ok("POST", "restore", request)["changes"] == []
+
+    ben.put(f"{folder}readme", b"ben")
+    node.run("user", "delete", ben.name)
+    assert [ana.ok("POST", "restore", request)["reverted"] for _ in range(2)] == [1, 0]
+
+    # A member cannot tell a service key's name from a misspelled one.
+    node.run("key", "create", f"service-{ana.name}")
+    for name in ("bne", f"service-{ana.name}"):
+        assert ana.call("POST", "restore", request | {"by": name}).status == 400
+    assert node.json("restore", f"home/{folder}", "--at", request["at"], "--by", f"service-{ana.name}")["changes"] == []
 
 
 def test_a_full_quota_and_a_locked_file(node: Node, box: Bucket) -> None:
@@ -323,6 +460,45 @@ def test_by_follows_the_renames_of_folders(node: Node, shared: Shared, renamer: 
     name = "a" if renamer == "attacker" else "b"
     expected = {f"{name}/{key}": body for key, body in (before | {"2": b"ana"}).items()}
     assert contents(node, "home", folder) == expected | {"readme": b"content"}
+
+
+def test_a_folder_that_keeps_a_file_is_not_trashed(node: Node, shared: Shared) -> None:  # noqa: F811
+    ana, ben, folder = shared
+    ana.put(f"{folder}d/old")
+    ana.put(f"{folder}implicit/old")
+    at = position(node, "home")
+
+    move(ben, f"{folder}d/", f"{folder}d2/")
+    for name in ("d2/empty/", "d2/sub/", "implicit/"):
+        ben.put(folder + name, b"")
+    ana.put(f"{folder}d2/sub/new")
+
+    request = {"bucket": "home", "path": folder, "at": at, "by": ben.name}
+    expected = {"d/old": "restore", "d2/old": "trash", "d2/empty/": "trash", "implicit/": "revert"}
+    for is_preview in (True, False):
+        report = ana.ok("POST", "restore", request | {"dry_run": is_preview})
+        assert actions(report) == {folder + name: action for name, action in expected.items()}
+    assert list(contents(node, "home", folder)) == ["d/old", "d2/", "d2/sub/", "d2/sub/new", "implicit/old", "readme"]
+
+
+@pytest.mark.parametrize("attachment", ["share", "link", "quota"])
+def test_a_small_folder_returns_with_its_share_link_or_quota(node: Node, family: tuple[Member, Member], attachment: str) -> None:  # noqa: F811
+    ana, ben = family
+    folder = f"{ana.name}/trip/"
+    ana.put(f"{folder}plan")
+    if attachment == "share":
+        ana.share(folder, user=ben.name)
+    elif attachment == "link":
+        ana.link(folder)
+    else:
+        node.run("quota", "set", f"home/{folder}", "--objects", "5")
+
+    at = position(node, "home")
+    move(ana, folder, f"{ana.name}/locked/")
+    assert actions(command(ana, "restore", f"home/{ana.name}/", "--at", at)) == {folder: "rename"}
+
+    listing = json.dumps(ok(node, node.ready, "GET", "quotas") if attachment == "quota" else ana.ok("GET", "shares"))
+    assert folder in listing and f"{ana.name}/locked/" not in listing
 
 
 def test_a_folder_that_is_renamed_back_stays_shared(node: Node, family: tuple[Member, Member]) -> None:  # noqa: F811

@@ -37,6 +37,12 @@ impl Audience {
         bucket == HOME_BUCKET && self.home.as_ref().is_some_and(|home| key.starts_with(home))
     }
 
+    /// Whether a share, a link or a publication names a folder, or anything in it.
+    pub fn exists_within(context: &ReadContext, bucket: &str, folder: &str) -> Result<bool, ObjectError> {
+        let all = Self::list(context)?;
+        Ok(all.iter().any(|audience| audience.bucket == bucket && audience.path.starts_with(folder)))
+    }
+
     /// All audiences of a tenant.
     pub(super) fn list(context: &ReadContext) -> Result<Vec<Self>, ObjectError> {
         let mut all = context.audiences().map_or(Ok(Vec::new()), |list| list(context))?;

@@ -1,10 +1,11 @@
 //! Finds what has changed in a folder since a position. It reads only that folder's rows, and never the log.
 
-use super::history::{TABLES, states};
+use super::history::TABLES;
 use super::listing::start;
 use super::locations::{Index, Layout};
 use super::merge::Merge;
-use super::{Names, ObjectRecord, rows};
+use super::stored::Lifetime;
+use super::{Names, rows};
 use crate::error::ViewError;
 use crate::tables::{Read, Snapshot, TableId};
 use std::collections::BTreeMap;
@@ -63,11 +64,14 @@ impl<'a> Walk<'a> {
         let mut has_changed = false;
         let mut newest = None;
         while self.peek() == Some(name)
-            && let Some((_, _, state)) = self.merge.next()?
+            && let Some((_, _, row)) = self.merge.next_row()?
         {
-            has_changed |= state.superseded.map_or(state.seq, |(end, _)| end) > at;
-            if state.stood_at(at) {
-                newest = newest.max(Some((state.seq, state.marker)));
+            let Lifetime { marker, seq, superseded } = row.value()?;
+            let end = superseded.map(|(position, _)| position);
+
+            has_changed |= end.unwrap_or(seq) > at;
+            if seq <= at && end.is_none_or(|end| end > at) {
+                newest = newest.max(Some((seq, marker)));
             }
         }
 
@@ -115,6 +119,28 @@ impl Names {
         Ok(page)
     }
 
+    /// Lists up to `max` keys in a folder that have any retained state, without the folder's prefix.
+    pub fn retained_keys(
+        &self,
+        (bucket, folder): (&str, &str),
+        after: Option<&str>,
+        max: usize,
+    ) -> Result<Vec<String>, ViewError> {
+        let mut names = Vec::new();
+        let Some(bucket) = self.bucket_then(bucket, Position::MAX)? else {
+            return Ok(names);
+        };
+
+        let mut walk = Walk::begin(Layout::new(&*self.snapshot, &bucket), folder, after)?;
+        while names.len() < max
+            && let Some(name) = walk.peek().map(str::to_owned)
+        {
+            walk.take(&name, Position::MAX)?;
+            names.push(name);
+        }
+        Ok(names)
+    }
+
     /// The locations of the directories that renames after `since` have redirected, with the positions of those renames.
     pub fn moved_directories(
         &self,
@@ -134,15 +160,5 @@ impl Names {
             }
         }
         Ok(moved)
-    }
-
-    /// All retained states at a [location](super::Locations), newest first.
-    pub fn states_at_location(&self, bucket: &str, location: &str) -> Result<Vec<ObjectRecord>, ViewError> {
-        let Some(bucket) = self.id(bucket)? else {
-            return Ok(Vec::new());
-        };
-
-        let states = states(&self.snapshot, bucket, location)?.into_iter();
-        Ok(states.map(|(table, state)| state.record(table != TableId::History)).collect())
     }
 }

@@ -73,13 +73,15 @@ impl<'a> Merge<'a> {
 
     /// The next state: its key, the table that it is in, and its value.
     pub(super) fn next(&mut self) -> Result<Option<(String, TableId, StoredObject)>, ViewError> {
+        self.next_row()?.map(|(key, table, row)| Ok((key, table, row.value()?))).transpose()
+    }
+
+    /// Like [`Self::next`], without decoding the value.
+    pub(super) fn next_row(&mut self) -> Result<Option<(String, TableId, Row<'a>)>, ViewError> {
         let Some(first) = self.first() else {
             return Ok(None);
         };
         let source = &mut self.sources[first];
-        match source.advance()? {
-            Some((key, row)) => Ok(Some((key, source.table, row.value()?))),
-            None => Ok(None),
-        }
+        Ok(source.advance()?.map(|(key, row)| (key, source.table, row)))
     }
 }

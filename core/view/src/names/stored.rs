@@ -135,6 +135,19 @@ pub(crate) struct StoredObject {
 
 first_version!(StoredObject, "object");
 
+/// The fields of a [`StoredObject`] that say when it existed. Decoding only these allocates nothing.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Lifetime {
+    #[serde(rename = "m", default)]
+    pub(super) marker: bool,
+    #[serde(rename = "s")]
+    pub(super) seq: u64,
+    #[serde(rename = "x", default)]
+    pub(super) superseded: Option<(u64, i64)>,
+}
+
+first_version!(Lifetime, "object");
+
 impl StoredObject {
     fn blank(event: &Event, via: &Via, null: bool) -> Self {
         Self {

@@ -75,7 +75,7 @@ impl RestoreChange {
 }
 
 /// The counts from the start of the restore.
-#[derive(Clone, Copy, Default, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct RestoreTotals {
     /// Files that were brought back.
     pub restored: u64,
@@ -172,8 +172,12 @@ async fn handle(
         None => error,
     })?;
 
+    let is_done = restore.job.phase == Phase::Done;
+    if is_done && restore.job.totals == RestoreTotals::default() {
+        tokio::task::block_in_place(|| restore.check_for_mistakes(&may, by.as_deref()))?;
+    }
+
     let Restore { job, changes, unreadable, .. } = restore;
-    let is_done = job.phase == Phase::Done;
     if is_done && !dry_run {
         let RestoreTotals { kept, failed, .. } = job.totals;
         tracing::info!(bucket, at = job.at, changed = job.totals.changed(), kept, failed, "restored a path");
@@ -203,7 +207,7 @@ async fn start(service: &Snapshots, may: &Authorizer, request: &PathRestore) -> 
 
     let names = context.views.names()?;
     let head = names.position()?;
-    let at = scope::position(&names, &request.bucket, &request.at)?;
+    let at = scope::position(&names, &request.bucket, &request.at, context.now())?;
     let by = request.by.as_deref().map(|by| scope::actor(context, by)).transpose()?;
     tokio::task::block_in_place(|| scope.resolve(context, may, &names, (&request.bucket, at), by.as_ref()))?;
 

@@ -1,9 +1,11 @@
 //! Decides what happens to each key of one page. It writes nothing, so a preview and a restore share it.
 
+mod markers;
+
 use super::api::{RestoreAction, RestoreChange};
 use super::folders::FolderRenames;
 use super::scope::{Completeness, has_keys};
-use super::timeline::{Change, Earlier, History, Obstacle, Origin, PastObject, Timeline};
+use super::timeline::{Change, Earlier, History, Obstacle, Origin, PastObject, Run, Timeline};
 use super::{Mode, PAGE_KEYS, Phase, Restore};
 use crate::service::Result;
 use stead_event::{EventId, Position, TextMap};
@@ -11,9 +13,10 @@ use stead_files::{Comparison, Share};
 use stead_module::Failure;
 use stead_module::auth::ObjectError;
 use stead_module::auth::access::{AclSpec, Action, HOME_BUCKET};
+use stead_objects::moves::changes_owner;
 use stead_objects::restore::{RestorePlan, missing_parents};
-use stead_objects::{Version, check_bucket_kept};
-use stead_view::names::FolderComparison;
+use stead_objects::{Version, check_bucket_kept, trash};
+use stead_view::names::{FolderComparison, restored_source};
 use stead_view::{Names, ObjectRecord};
 
 /// Keeps a page below the size limit of an append.
@@ -52,7 +55,7 @@ impl Step {
 
     /// Whether it puts or deletes its key.
     pub fn is_change(&self) -> bool {
-        self.write.is_some() || self.change.action == RestoreAction::Trash
+        matches!(self.change.action, RestoreAction::Restore | RestoreAction::Revert | RestoreAction::Trash)
     }
 
     fn bytes(&self) -> usize {
@@ -83,6 +86,8 @@ struct Planner<'a> {
     permissions: RestorePlan,
     /// The renames that a preview assumes.
     renames: FolderRenames,
+    /// The last folder that was found to lose all its keys.
+    emptied: Option<String>,
     page: Page,
 }
 
@@ -114,6 +119,7 @@ impl Restore<'_> {
             files: source.compare(at, &target, 0).map_err(Failure::from)?,
             permissions: RestorePlan::new(context, &self.caller.identity, (self.source, self.target), None)?,
             renames: if self.is_preview() { self.find_renames(&names)? } else { FolderRenames::default() },
+            emptied: None,
             page: Page::default(),
         };
 
@@ -206,6 +212,10 @@ impl Planner<'_> {
             return Ok(0);
         };
 
+        if !self.adjust_for_folder(earlier_key, &mut step)? {
+            return Ok(0);
+        }
+
         let restore = self.restore;
         if restore.is_preview() && step.is_change() {
             let action = if step.write.is_some() { Action::PutObject } else { Action::DeleteObject };
@@ -224,23 +234,33 @@ impl Planner<'_> {
         Ok(bytes)
     }
 
-    fn plan_key(&mut self, earlier_key: &str, key: &str) -> Result<Option<Step>> {
+    /// The state that a key returns to, or `None` if the restore does not concern it.
+    fn wanted_state(&self, (earlier_key, key): (&str, &str), timeline: &Timeline) -> Result<Option<Run>> {
         let restore = self.restore;
         let is_renamed_back = self.renames.renamed(key).is_some();
         if !is_renamed_back && self.renames.returns(earlier_key) {
             return Ok(None);
         }
 
+        // Without renames, both states are at one location.
+        let is_in_place =
+            (restore.source, earlier_key) == (restore.target, key) && !self.present.locations.is_redirected();
+        let at = restore.job.at;
+        let before = match &restore.job.by {
+            Some(actor) => return self.present.last_run((earlier_key, key), actor, is_renamed_back),
+            None if is_renamed_back || is_in_place => self.present.state(timeline, at)?,
+            None => self.past.state(&self.past.timeline(earlier_key, at)?, at)?,
+        };
+        Ok(Some(Run { before, obstacle: None }))
+    }
+
+    fn plan_key(&mut self, earlier_key: &str, key: &str) -> Result<Option<Step>> {
+        let restore = self.restore;
         let timeline = self.present.timeline(key, Position::MAX)?;
         let current = timeline.at(Position::MAX);
-        let at = restore.job.at;
-        let (earlier, obstacle) = match &restore.job.by {
-            Some(actor) => match self.present.last_run((earlier_key, key), actor, is_renamed_back)? {
-                Some(run) => (run.before, run.obstacle),
-                None => return Ok(None),
-            },
-            None if is_renamed_back => (self.present.state(&timeline, at)?, None),
-            None => (self.past.state(&self.past.timeline(earlier_key, at)?, at)?, None),
+        let Some(Run { before: earlier, obstacle }) = self.wanted_state((earlier_key, key), &timeline)?
+        else {
+            return Ok(None);
         };
 
         // Each key belongs to one phase, so it is reported once.
@@ -315,7 +335,7 @@ impl Planner<'_> {
         };
         let mut version = Version::of(&past.record)?;
         version.metadata = metadata;
-        version.source = Some(self.permissions.source_name(key));
+        version.source = Some(self.source_name(key, &past)?);
         let from = (past.key.as_str(), Some(past.at));
         let is_closed = self.permissions.restrict(from, &past.record, key, &mut version.metadata)?;
 
@@ -331,6 +351,25 @@ impl Planner<'_> {
         step.change.closed = is_closed;
         step.write = Some((version, past));
         Ok(Some(step))
+    }
+
+    /// The `source` of a put, by which the restored file finds its versions. It must name a state that the key never had,
+    /// as happens if the restored folder was renamed key by key.
+    fn source_name(&self, key: &str, past: &PastObject) -> Result<String> {
+        let Restore { service, source, target, .. } = *self.restore;
+        let names_state = past.key != key
+            && source == target
+            && past.record.superseded.is_some()
+            && !changes_owner(target, &past.key, key)
+            && !self.present.timeline(key, Position::MAX)?.has_content_of(&past.record)
+            && service.host.cluster().members_lacking(trash::FEATURE).is_empty();
+        if !names_state {
+            return Ok(self.permissions.source_name(key));
+        }
+
+        let written = past.record.seq;
+        let location = self.past.locations.at(past.at).locate(&past.key)?;
+        Ok(restored_source(source, &self.past.locations.at(written).key(&location)?, written))
     }
 
     /// The metadata that gives a key the attributes of a past object, or `None` if the key equals that object.
@@ -386,6 +425,9 @@ impl Planner<'_> {
         // A renamed file goes only if it returns under its earlier name.
         Ok(Some(match self.present.origin(key, restore.job.by.as_ref())? {
             Origin::Unknown if !is_protected => Step::keep(key, LOST_STATE),
+            Origin::New if !is_protected && self.present.is_lost_elsewhere(key)? => {
+                Step::keep(key, LOST_STATE)
+            }
             Origin::Earlier(past) if !restore.may_read(&past)? => {
                 Step::keep(key, "it was moved here from another place")
             }

@@ -9,13 +9,15 @@ use stead_module::api::{ApiError, Authorizer, StatusCode};
 use stead_module::auth::ObjectError;
 use stead_module::auth::access::{AccessRequest, Action};
 use stead_module::auth::directory::{Account, Credential, Directory};
-use stead_module::codes;
+use stead_module::{codes, text};
 use stead_objects::key_stamp::stamp_of;
 use stead_objects::{ReadContext, check_bucket_kept, is_pinned};
 use stead_view::{ListQuery, Names};
 
 /// The files of a folder that are searched for one that shows its earlier name.
 const SAMPLED_FILES: usize = 100;
+/// Clients convert `--at 0s` and today's date with their own clock, which may be ahead.
+const MAX_CLOCK_SKEW_SECS: i64 = 60;
 
 /// How much of the earlier state the history has.
 #[derive(Clone, Copy, PartialEq)]
@@ -220,10 +222,14 @@ fn later_name(history: &History<'_>, folder: &str, actor: &Actor) -> Result<Opti
 }
 
 /// The position that a time, a position or a snapshot's name stands for.
-pub(super) fn position(names: &Names, bucket: &str, at: &str) -> Result<Position> {
+pub(super) fn position(names: &Names, bucket: &str, at: &str, now: Timestamp) -> Result<Position> {
     let record = names.bucket(bucket)?.ok_or_else(|| ObjectError::NoSuchBucket(bucket.to_owned()))?;
     let position = match (at.parse::<Position>(), at.parse::<Timestamp>()) {
         (Ok(position), _) => Some(position),
+        (_, Ok(time)) if time > now.plus_secs(MAX_CLOCK_SKEW_SECS) => {
+            let message = format!("{} is in the future; it is now {}", text::moment(time), text::moment(now));
+            return Err(ApiError::invalid(message).next("give the time in UTC, or an age such as 3h"));
+        }
         (_, Ok(time)) => Some(names.position_at(time)?),
         _ => names.snapshots(bucket)?.iter().find(|snapshot| snapshot.name == at).map(|found| found.position),
     };
@@ -307,6 +313,6 @@ impl Restore<'_> {
             Some(position) => format!("use `--at {position}`, the nearest snapshot or pin"),
             None => "choose a later time, or use `stead backup restore-files`".to_owned(),
         };
-        Ok(format!("{choice}; `--allow-incomplete` restores what is left of that time"))
+        Ok(format!("{choice}; `stead restore --allow-incomplete` restores what is left of that time"))
     }
 }

@@ -10,6 +10,7 @@ use stead_module::auth::ObjectError;
 use stead_module::log_archive;
 use stead_objects::ReadContext;
 use stead_objects::key_stamp::recorded_stamp;
+use stead_objects::trash::Trash;
 use stead_view::{Locations, Names, ObjectRecord};
 
 /// Limits the work of following one file through its names.
@@ -101,10 +102,12 @@ pub(super) struct Timeline {
 impl Timeline {
     /// The object at a position.
     pub fn at(&self, position: Position) -> Option<&ObjectRecord> {
-        let stood = |state: &&ObjectRecord| {
-            state.seq <= position && state.superseded.is_none_or(|(end, _)| end > position)
-        };
-        self.states.iter().find(stood).filter(|state| !state.marker)
+        self.states.iter().find(|state| state.existed_at(position)).filter(|state| !state.marker)
+    }
+
+    /// Whether any of its states has the content of an object.
+    pub fn has_content_of(&self, object: &ObjectRecord) -> bool {
+        self.states.iter().any(|state| state.cid == object.cid)
     }
 
     /// The changes after `since` and up to `until`, by position.
@@ -151,7 +154,7 @@ impl<'a> History<'a> {
         let location = locations.locate(key)?;
         Ok(Timeline {
             key: key.to_owned(),
-            states: self.names.states_at_location(self.bucket, &location)?,
+            states: locations.states(&location)?,
             renames: locations.renames("", key)?,
             location,
         })
@@ -296,6 +299,25 @@ impl<'a> History<'a> {
             Earlier::Absent => Ok(Earlier::Lost),
             earlier => Ok(earlier),
         }
+    }
+
+    /// Whether the file at a key was restored from one that existed at the time, and whose state of then is erased. That
+    /// state can have had any of the file's old and new names.
+    pub fn is_lost_elsewhere(&self, key: &str) -> Result<bool> {
+        let trash = Trash::open(self.context, self.names, self.bucket)?;
+        let versions = trash.versions(key)?;
+        if versions.iter().all(|version| version.record.seq > self.since) {
+            return Ok(false);
+        }
+
+        let past = self.locations.at(self.since);
+        for location in trash.heir_locations(&Vec::from_iter(&versions))? {
+            let timeline = self.timeline(&past.key(&location)?, self.since)?;
+            if matches!(self.state(&timeline, self.since)?, Earlier::Lost) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Follows the file at a key back through its renames. With `by`, a file that others wrote is not new either.
