@@ -67,7 +67,8 @@ def test_erased_files_go_without_a_rewrite_and_the_history_of_others_stays(node:
     packs = set(files(node.data, "blocks/*.pack"))
 
     erase(node)
-    assert node.json("gc")["packs_removed"] == 0
+    report = node.json("gc")
+    assert report["packs_removed"] == 0 and report["deleted"] > 0 and report["deleted_bytes"] > 2 * MIB
     assert not holders(ERASED, node.data)
     assert packs <= set(files(node.data, "blocks/*.pack"))
 

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use stead_block::CollectReport;
 use stead_event::Position;
 use stead_log::purge;
 use stead_module::api::ApiError;
@@ -117,15 +118,17 @@ pub(super) async fn erase_derived(node: &NodeState) -> bool {
     is_complete
 }
 
-/// Deletes the erased blocks that the grace period would keep. Returns whether it succeeded.
-pub(super) async fn delete_recent_blocks(node: &NodeState) -> bool {
-    if let Some(reclaimer) = node.registry.service::<Reclaimer>()
-        && let Err(error) = reclaimer.free_released().await
-    {
+/// Deletes the erased blocks that the grace period would keep. Returns `None` after a failure.
+pub(super) async fn delete_recent_blocks(node: &NodeState) -> Option<CollectReport> {
+    let Some(reclaimer) = node.registry.service::<Reclaimer>() else {
+        return Some(CollectReport::default());
+    };
+
+    let report = reclaimer.free_released().await;
+    if let Err(error) = &report {
         tracing::warn!(%error, "cannot delete the recently stored blocks of erased content; will retry");
-        return false;
     }
-    true
+    report.ok()
 }
 
 /// Whether a download or a backup may still hold erased content.

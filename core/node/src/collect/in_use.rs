@@ -6,9 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_block::InUse;
 use stead_event::{Cid, cids};
+use stead_module::api::ApiError;
 use stead_module::backup::BackupLease;
 use stead_module::bucket_history::pause_marker;
-use stead_module::{Host, MemberError};
+use stead_module::{Failure, Host, MemberError, codes};
+use stead_view::modules::ReleasedRoots;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -37,8 +39,8 @@ pub(super) fn serve_peers(node: &Arc<NodeState>) {
 
             let mut in_use = read.store.in_use();
             // A digest prefix is much shorter than a CID, and a ZIP download can guard many small files.
-            let marker = pause_marker();
-            let is_data = |root: &mut Cid| root.codec() == cids::RAW && *root != marker;
+            let markers = [pause_marker(), ReleasedRoots::overflow_marker()];
+            let is_data = |root: &mut Cid| root.codec() == cids::RAW && !markers.contains(root);
             let data = Vec::from_iter(in_use.trees.extract_if(.., is_data));
             in_use.keep_blocks(&data);
 
@@ -48,6 +50,16 @@ pub(super) fn serve_peers(node: &Arc<NodeState>) {
             Ok(Response { trees, blocks })
         }
     });
+}
+
+/// Fails while a backup needs erased content that its guard cannot list. No block may be deleted then.
+pub(super) fn require_complete_guards(in_use: &InUse) -> Result<(), ApiError> {
+    if !in_use.trees.contains(&ReleasedRoots::overflow_marker()) {
+        return Ok(());
+    }
+
+    let message = "a running backup still needs a large amount of erased content, so no blocks were deleted";
+    Err(Failure::new(codes::UNAVAILABLE, message).next("try again when the backup has ended").into())
 }
 
 /// Also returns the error of an online member that did not report.

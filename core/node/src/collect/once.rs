@@ -121,8 +121,12 @@ async fn on_disks(node: &NodeState, options: wire::Collect) -> Result<OnDisks, A
     let mut erasure = Progress::read(node)?;
     let is_erasing = !options.dry_run && (erasure.is_pending() || options.retention_secs == Some(0));
     let mut is_erased = is_erasing && erasure::erase_derived(node).await;
+    let mut recent = CollectReport::default();
     if is_erasing && !grace.is_zero() {
-        is_erased &= erasure::delete_recent_blocks(node).await;
+        match erasure::delete_recent_blocks(node).await {
+            Some(report) => recent = report,
+            None => is_erased = false,
+        }
     }
 
     let (grace, verify_clock) = block_grace(node, Some(grace.max(uploading)));
@@ -151,10 +155,10 @@ async fn on_disks(node: &NodeState, options: wire::Collect) -> Result<OnDisks, A
         pruned,
         reachable: report.reachable,
         protected: report.protected,
-        deleted: report.deleted,
-        deleted_bytes: report.deleted_bytes,
-        packs_removed: report.packs_removed,
-        freed_bytes: report.freed_bytes,
+        deleted: recent.deleted + report.deleted,
+        deleted_bytes: recent.deleted_bytes + report.deleted_bytes,
+        packs_removed: recent.packs_removed + report.packs_removed,
+        freed_bytes: recent.freed_bytes + report.freed_bytes,
         unreadable: report.unreadable,
     };
     Ok(OnDisks { result, since: before, erasure })
@@ -200,16 +204,24 @@ async fn sweep(
         read.store.reclaim(Some(new_writes), &[], keep, &holds, options)
     });
     let report_readers = async move {
-        requested.await.ok()?;
+        if requested.await.is_err() {
+            return Ok(());
+        }
+
         let (in_use, unknown) = super::in_use::gather(host).await;
+        // Without a response, the run deletes nothing.
+        super::in_use::require_complete_guards(&in_use)?;
         if let Some(error) = unknown {
             // A reader on that member may fail with an error, but no data is lost.
             tracing::warn!(error, "garbage collection cannot protect the readers of one member");
         }
-        response.send(in_use).ok()
+        // The run waits for this, unless it has already failed with an error of its own.
+        response.send(in_use).ok();
+        Ok::<(), ApiError>(())
     };
 
-    let (report, _) = tokio::join!(collect, report_readers);
+    let (report, readers) = tokio::join!(collect, report_readers);
+    readers?;
     Ok(report.map_err(stead_objects::ObjectError::from)?)
 }
 

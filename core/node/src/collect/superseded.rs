@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
-use stead_block::{CollectOptions, RequiredCopy};
+use stead_block::{CollectOptions, CollectReport, RequiredCopy};
 use stead_event::{Cid, Timestamp};
 use stead_metrics::prometheus_client::metrics::counter::Counter;
 use stead_module::api::ApiError;
@@ -126,14 +126,14 @@ impl Reclaimer {
     }
 
     /// Frees the released trees now.
-    pub(super) async fn free_released(&self) -> Result<(), ApiError> {
+    pub(super) async fn free_released(&self) -> Result<CollectReport, ApiError> {
         let mut state = self.state.lock().await;
         self.take_released(&mut state);
 
         if state.released.keys().any(|root| self.node.read.store.contains(root)) {
-            self.collect(&mut state, None).await?;
+            return self.collect(&mut state, None).await;
         }
-        Ok(())
+        Ok(CollectReport::default())
     }
 
     /// Whether any of these roots was released, and is not freed yet.
@@ -222,13 +222,15 @@ impl Reclaimer {
     }
 
     /// Without a `grace` period, blocks outside the released trees are kept.
-    async fn collect(&self, state: &mut State, grace: Option<Duration>) -> Result<(), ApiError> {
+    async fn collect(&self, state: &mut State, grace: Option<Duration>) -> Result<CollectReport, ApiError> {
         let (node, running) = (self.node.clone(), self.node.running()?);
         let writes = reclaim::prepare(&node);
         let (mut in_use, unknown) = in_use::gather(&running.host).await;
         if let Some(error) = unknown {
             return Err(Failure::new(codes::UNAVAILABLE, error).into());
         }
+        in_use::require_complete_guards(&in_use)?;
+
         let grace = match grace {
             Some(grace) => Some(grace.max(running.raft.uploading().await.map_err(ObjectError::from)?)),
             None => None,
@@ -283,7 +285,7 @@ impl Reclaimer {
         self.runs.inc();
         self.freed_bytes.inc_by(report.freed_bytes);
         tracing::debug!(?report, duration = ?state.duration, "freed superseded blocks");
-        Ok(())
+        Ok(report)
     }
 }
 

@@ -5,7 +5,7 @@
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use stead_block::{ReadGuard, WeakReadGuard};
-use stead_event::Cid;
+use stead_event::{Cid, cids};
 use tokio::sync::Notify;
 
 const MAX_ROOTS: usize = 16 * 1024;
@@ -17,7 +17,7 @@ const MAX_GUARDED_ROOTS: usize = 100_000;
 pub struct ReleasedRoots {
     queue: Mutex<Queue>,
     added: Notify,
-    /// The guards of running backups, each with the number of erased roots that it may still take.
+    /// The guards of running backups, each with the number of roots that were erased since it began.
     backups: Mutex<Vec<(WeakReadGuard, usize)>>,
 }
 
@@ -34,6 +34,12 @@ struct Queue {
 impl ReleasedRoots {
     pub(crate) const CAPACITY: usize = MAX_ROOTS;
 
+    /// A root without a block, which stands for the erased roots that a backup's guard has no room for. No collection
+    /// deletes anything while any member guards it.
+    pub fn overflow_marker() -> Cid {
+        cids::raw(b"stead: too many erased roots")
+    }
+
     pub(crate) fn push(&self, root: Cid) {
         let mut queue = self.queue.lock();
         if queue.roots.len() == MAX_ROOTS {
@@ -45,14 +51,19 @@ impl ReleasedRoots {
 
     /// Releases the root of erased content. The backups that are running keep it until they end.
     pub(crate) fn push_erased(&self, root: Cid) {
-        self.backups.lock().retain_mut(|(backup, room)| {
-            let Some(guard) = backup.upgrade().filter(|_| *room > 0) else {
+        self.backups.lock().retain_mut(|(backup, count)| {
+            let Some(guard) = backup.upgrade() else {
                 return false;
             };
-            guard.add([root]);
-            *room -= 1;
+            match *count {
+                ..MAX_GUARDED_ROOTS => guard.add([root]),
+                MAX_GUARDED_ROOTS => guard.add([Self::overflow_marker()]),
+                _ => {}
+            }
+            *count += 1;
             true
         });
+
         self.push(root);
         let mut queue = self.queue.lock();
         queue.erased = queue.roots.len();
@@ -62,7 +73,7 @@ impl ReleasedRoots {
     pub fn guard_erased(&self, guard: &ReadGuard) {
         let mut backups = self.backups.lock();
         backups.retain(|(backup, _)| backup.upgrade().is_some());
-        backups.push((guard.downgrade(), MAX_GUARDED_ROOTS));
+        backups.push((guard.downgrade(), 0));
     }
 
     /// Whether a guard from [`Self::guard_erased`] is still alive.
@@ -115,5 +126,25 @@ mod tests {
         assert_eq!((roots.take(), roots.peek()), (vec![], vec![root]));
         roots.commit();
         assert_eq!((roots.take(), roots.peek()), (vec![root], vec![]));
+    }
+
+    #[test]
+    fn a_full_guard_holds_the_overflow_marker_until_its_backup_ends() {
+        let backend = std::sync::Arc::new(stead_block::MemoryBackend::new(1 << 20));
+        let store = stead_block::BlockStore::new(backend, stead_runtime::Clock::system());
+        let is_marked = || store.in_use().trees.contains(&ReleasedRoots::overflow_marker());
+        let roots = ReleasedRoots::default();
+        let root = cids::raw(b"root");
+        let guard = store.guard([]);
+        roots.guard_erased(&guard);
+
+        (0..MAX_GUARDED_ROOTS).for_each(|_| roots.push_erased(root));
+        assert!(!is_marked());
+
+        (0..2).for_each(|_| roots.push_erased(root));
+        assert!(is_marked() && roots.is_guarding());
+
+        drop(guard);
+        assert!(!is_marked() && !roots.is_guarding());
     }
 }
