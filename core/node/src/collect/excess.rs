@@ -1,7 +1,8 @@
 //! Finds the history of a bucket that exceeds its budgets. Everything here blocks.
 //!
 //! Each home, and each folder with a size quota, has a budget for every user who changes files in it. The rest of the
-//! bucket has one that its users share. A size that an administrator chose limits the whole bucket instead.
+//! bucket has one that its users share. A size that an administrator chose limits the whole bucket instead, and
+//! homes have equal shares of it.
 #![allow(clippy::result_large_err)] // the views' own error type
 
 use super::buckets::Bucket;
@@ -10,6 +11,7 @@ use super::ranking::{Ranking, content_id};
 use super::selection::Total;
 use super::shares::{self, Account, Item};
 use std::collections::{BTreeMap, HashMap, HashSet};
+use stead_auth::access::HOME_BUCKET;
 use stead_block::BlockStore;
 use stead_block::extents::is_tree;
 use stead_event::Position;
@@ -58,7 +60,7 @@ impl Excess {
             accounts.extend(own);
         }
         if let Some(size) = chosen_size {
-            shares::fit(&mut accounts, size.0);
+            shares::fit_homes(split_by_home(&bucket.name, &folders, &mut accounts), size.0);
         }
 
         let mut evicted = HashMap::<&str, HashSet<u128>>::new();
@@ -109,6 +111,24 @@ impl Excess {
         }
         events
     }
+}
+
+/// Groups the accounts, whose `folders` are sorted. Everything outside the homes is one more group.
+fn split_by_home<'a>(
+    bucket: &str,
+    folders: &[&str],
+    mut accounts: &'a mut [Account],
+) -> Vec<&'a mut [Account]> {
+    let is_same_home =
+        |one: &&str, other: &&str| bucket != HOME_BUCKET || one.split('/').next() == other.split('/').next();
+
+    let mut homes = Vec::new();
+    for home in folders.chunk_by(is_same_home) {
+        let (own, rest) = accounts.split_at_mut(home.len());
+        homes.push(own);
+        accounts = rest;
+    }
+    homes
 }
 
 /// Visits each past file that has a budget.

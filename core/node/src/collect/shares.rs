@@ -1,4 +1,4 @@
-//! Divides a history budget among the users whose changes fill it.
+//! Divides a history budget among homes, and among the users whose changes fill it.
 
 /// How much it matters to keep past content, from least to most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -67,9 +67,13 @@ impl Account {
     }
 }
 
-/// The max-min fair share: the most that each account may use if all together may use `limit`.
-fn fair_share(accounts: &[Account], limit: u64) -> u64 {
-    let mut sizes = Vec::from_iter(accounts.iter().map(|account| account.used));
+fn total_used(accounts: &[Account]) -> u64 {
+    accounts.iter().map(|account| account.used).fold(0, u64::saturating_add)
+}
+
+/// The max-min fair share: the most that each of the sizes may be if their sum may be `limit`.
+fn fair_share(sizes: impl Iterator<Item = u64>, limit: u64) -> u64 {
+    let mut sizes = Vec::from_iter(sizes);
     sizes.sort_unstable();
 
     let mut left = limit;
@@ -86,8 +90,8 @@ fn fair_share(accounts: &[Account], limit: u64) -> u64 {
 /// Evicts until the accounts together fit into `limit`. An account within its fair share loses only surplus versions,
 /// which must not push out the deleted files of another. One within a quarter of its share loses nothing.
 pub(super) fn fit(accounts: &mut [Account], limit: u64) {
-    let share = fair_share(accounts, limit);
-    let mut total = accounts.iter().map(|account| account.used).fold(0, u64::saturating_add);
+    let share = fair_share(accounts.iter().map(|account| account.used), limit);
+    let mut total = total_used(accounts);
 
     while total > limit {
         let above = accounts
@@ -98,6 +102,21 @@ pub(super) fn fit(accounts: &mut [Account], limit: u64) {
             break;
         };
         total = total.saturating_sub(account.evict_last());
+    }
+}
+
+/// Evicts until the homes together fit into `limit`. A home within its fair share loses nothing, however many accounts
+/// the others have.
+pub(super) fn fit_homes(mut homes: Vec<&mut [Account]>, limit: u64) {
+    let share = fair_share(homes.iter().map(|home| total_used(home)), limit);
+    let mut total = homes.iter().map(|home| total_used(home)).fold(0, u64::saturating_add);
+
+    // The largest goes first, because the others can keep whatever it frees below its share.
+    homes.sort_by_cached_key(|home| std::cmp::Reverse(total_used(home)));
+    for home in homes {
+        let others = total.saturating_sub(total_used(home));
+        fit(home, share.max(limit.saturating_sub(others)));
+        total = others.saturating_add(total_used(home));
     }
 }
 
@@ -132,5 +151,13 @@ mod tests {
         let mut accounts = [account(Worth::Deleted, &[40, 30]), account(Worth::Surplus, &[10; 6])];
         fit(&mut accounts, 100);
         assert_eq!(accounts.map(|account| account.used), [70, 30]);
+    }
+
+    #[test]
+    fn a_home_within_an_equal_share_keeps_even_its_surplus() {
+        let mut small = [account(Worth::Surplus, &[10; 5])];
+        let mut large = [(); 3].map(|()| account(Worth::Deleted, &[10; 3]));
+        fit_homes(vec![&mut small[..], &mut large[..]], 100);
+        assert_eq!((total_used(&small), total_used(&large)), (50, 50));
     }
 }
