@@ -69,13 +69,21 @@ impl ReadContext {
         Ok(())
     }
 
-    /// Authorizes learning which objects existed at a position.
+    /// Authorizes learning which objects existed at a position. Members may learn it for each key in their home.
     pub(crate) fn authorize_position(
         &self,
         request: &AccessRequest<'_>,
         at: Position,
     ) -> Result<(), ObjectError> {
-        self.authorize_history(request)?;
+        if request.key.is_some_and(|key| request.who.is_in_home(request.bucket, key)) {
+            self.authorize_key_history(request)?;
+            // The caller must also be allowed to learn that the key is missing now.
+            let read = AccessRequest { action: Action::GetObject, object: ObjectState::Missing, ..*request };
+            self.access().check(&read)?;
+        } else {
+            self.authorize_history(request)?;
+        }
+
         self.check_same_bucket(request, at)?;
         if at < self.history_start(request.who)?.saturating_sub(1) {
             return Err(before_key(request));
