@@ -114,6 +114,7 @@ def asked(home, upload):
         ("POST", "/api/v1/shares/links"): ("", {"path": home}),
         ("GET", "/api/v1/zip"): (target, None),
         ("POST", "/api/v1/zip"): ("", {"bucket": home, "keys": [], "prefixes": [""]}),
+        ("GET", "/api/v1/uploads"): (f"?path={home}", None),
         ("POST", "/api/v1/uploads"): ("", place),
         ("GET", "/api/v1/uploads/{upload}"): (target, None),
         ("POST", "/api/v1/uploads/{upload}"): (target, part),

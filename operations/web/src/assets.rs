@@ -53,6 +53,7 @@ const FILES: &[File] = files![
     SCRIPT "js/files/rollback.js",
     SCRIPT "js/files/thumbnails.js",
     SCRIPT "js/files/trash.js",
+    SCRIPT "js/files/unfinished.js",
     SCRIPT "js/files/versions.js",
     SCRIPT "js/files/viewer.js",
     SCRIPT "js/health.js",

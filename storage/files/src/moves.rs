@@ -123,7 +123,7 @@ fn explain(error: Error, path: &str) -> ApiError {
         ErrorKind::CrossDevice => ApiError::invalid(error.message).next("move its subfolders separately"),
         ErrorKind::NoSpace | ErrorKind::Quota => {
             ApiError::new(StatusCode::INSUFFICIENT_STORAGE, codes::DISK_FULL, error.message)
-                .next("delete data, or raise the quota")
+                .next("delete data, abort unfinished uploads with `stead quota uploads`, or raise the quota")
         }
         _ => Failure::from(error).into(),
     }

@@ -2,12 +2,15 @@
 
 use crate::api::{BucketQuota, NewFolderQuota, QuotaLimits, QuotaList};
 use crate::folders::prefix_of;
+use crate::uploads::{self, UnfinishedUpload};
 use clap::{ArgGroup, Subcommand};
+use http::Method;
 use stead_cli::Global;
 use stead_cli::client::{Client, Needs, Url, find};
 use stead_cli::output::{self, Align, Table};
+use stead_cli::path::parse_path;
 use stead_module::bucket_history::{OVERVIEW_PATH, Overview};
-use stead_module::{Failure, failure};
+use stead_module::{Failure, codes, failure};
 use stead_units::Size;
 use stead_view::names::EACH_HOME;
 
@@ -40,6 +43,16 @@ pub enum Action {
     /// List the quotas, their usage, and the part that unfinished uploads take
     #[command(visible_alias = "show", after_help = "Example:\n  stead quota list")]
     List,
+    /// List or abort unfinished uploads, which count against quotas
+    #[command(after_help = "Examples:\n  stead quota uploads home/kim/\n  \
+                            stead quota uploads home/kim/film.mkv --abort")]
+    Uploads {
+        /// BUCKET, BUCKET/FOLDER or BUCKET/KEY
+        path: String,
+        /// Abort them and free their space, even if they are still running
+        #[arg(long)]
+        abort: bool,
+    },
     /// Remove the limits of a bucket or folder
     #[command(visible_alias = "rm", after_help = "Example:\n  stead quota remove photos")]
     Remove {
@@ -82,6 +95,7 @@ pub async fn run(global: &Global, Command::Quota(action): Command) -> Result<u8,
     let list = async || client.get::<QuotaList>(url.clone()).await;
     match action {
         Action::List => {}
+        Action::Uploads { path, abort } => return unfinished_uploads(global, &client, &path, abort).await,
         Action::Set { bucket, size, objects } => {
             let old = current_limits(list().await?, &bucket).unwrap_or_default();
             let limits = QuotaLimits {
@@ -121,6 +135,40 @@ pub async fn run(global: &Global, Command::Quota(action): Command) -> Result<u8,
         table.row(row(path, &folder.quota.limits, Some(&folder.quota)));
     }
     table.print();
+    Ok(failure::OK)
+}
+
+async fn unfinished_uploads(
+    global: &Global,
+    client: &Client,
+    path: &str,
+    abort: bool,
+) -> Result<u8, Failure> {
+    let place = parse_path(path)?;
+    let url = Url::new(uploads::PATH).with("path", &format!("{}/{}", place.bucket, place.key));
+    let page = client.all::<UnfinishedUpload>(url).await?;
+
+    for upload in page.items.iter().filter(|_| abort) {
+        let url = Url::new(uploads::PATH).segment(&upload.upload);
+        match client.call(Method::DELETE, url.with("bucket", &upload.bucket).with("key", &upload.key)).await {
+            // It has ended since the listing.
+            Err(failure) if failure.is(codes::NO_SUCH_UPLOAD) => {}
+            result => result?,
+        }
+    }
+
+    output::report(global, page, |page| {
+        let columns = [("Path", Align::Left), ("Started", Align::Left), ("Size", Align::Right)];
+        let mut table = Table::new(&columns).or("No unfinished uploads.");
+        for UnfinishedUpload { bucket, key, started, bytes, .. } in &page.items {
+            table.row([format!("{bucket}/{key}"), output::moment(*started), output::size(*bytes)]);
+        }
+        table.print();
+
+        if abort && !page.items.is_empty() {
+            output::line(format_args!("aborted {}", output::count(page.items.len() as u64, "upload")));
+        }
+    });
     Ok(failure::OK)
 }
 

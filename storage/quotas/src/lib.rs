@@ -4,6 +4,7 @@ mod api;
 mod cli;
 mod folders;
 mod metrics;
+mod uploads;
 
 use std::sync::Arc;
 use stead_module::{Failure, Host, Manifest, Module, async_trait};
@@ -21,6 +22,7 @@ impl Module for QuotasModule {
         folders::declare(Manifest::new("quotas", "Limits on the size of buckets and folders"))
             .always_on()
             .routes(api::routes())
+            .routes([uploads::route()])
             .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Data))
     }
 

@@ -403,6 +403,18 @@ async function objectPage() {
   assert.deepEqual(failures, []);
 }
 
+async function unfinishedUpload() {
+  await page.evaluate(async () => {
+    const { path, post } = await import(new URL('api.js', document.querySelector('script[type=module][src]').src));
+    await post(path('uploads'), { bucket: 'home', key: 'ana/Documents/film.mkv' });
+  });
+  await openFolder('ana/');
+  await button('Unfinished uploads').click();
+  await button('Abort Documents/film.mkv').click();
+  await button('Unfinished uploads').waitFor({ state: 'detached' });
+  await button('Close', dialog()).click();
+}
+
 async function failedUpload() {
   execFileSync(process.env.STEAD_BIN, ['quota', 'set', 'home', '--size', '1KiB', '--data', given.data]);
   await page.clock.install();
@@ -446,5 +458,6 @@ await flow('drive', async (newWindow) => {
   page = member;
   await openFolder('ana/');
   await page.getByText(/of 2\S* GiB used/).waitFor();
+  await unfinishedUpload();
   await failedUpload();
 });

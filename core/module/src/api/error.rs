@@ -164,8 +164,10 @@ impl From<ObjectError> for ApiError {
             E::InUse { .. } => StatusCode::LOCKED,
             E::TooManyLocks(_) => StatusCode::TOO_MANY_REQUESTS,
             E::QuotaExceeded { .. } => {
-                return Self::new(StatusCode::INSUFFICIENT_STORAGE, error.code(), error.to_string())
-                    .next("delete data, or raise the quota with `stead quota set` or `stead tenant set`");
+                return Self::new(StatusCode::INSUFFICIENT_STORAGE, error.code(), error.to_string()).next(
+                    "delete data, abort unfinished uploads with `stead quota uploads PATH --abort`, \
+                     or raise the quota with `stead quota set` or `stead tenant set`",
+                );
             }
             E::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
             E::Range { .. } => StatusCode::RANGE_NOT_SATISFIABLE,

@@ -11,6 +11,7 @@ import { inBucket } from '../files/places.js';
 import { reopen } from '../files/reopen.js';
 import { restoreToTime } from '../files/rollback.js';
 import { moveToTrash, progressTray, showTrash } from '../files/trash.js';
+import { unfinishedButton } from '../files/unfinished.js';
 import { showVersions } from '../files/versions.js';
 import { view } from '../files/viewer.js';
 import { count, leaf } from '../format.js';
@@ -132,9 +133,10 @@ class FolderPage {
   }
 
   async showUsage() {
-    const meters = await quotaMeters(this.bucket, this.prefix, this.#request.signal);
-    put(this.#usage, meters);
-    this.#usage.hidden = !meters.length;
+    const { signal } = this.#request;
+    const [meters, unfinished] = await Promise.all([quotaMeters(this.bucket, this.prefix, signal), unfinishedButton(this.root, signal, () => this.load())]);
+    put(this.#usage, meters, unfinished);
+    this.#usage.hidden = !meters.length && !unfinished;
   }
 
   emptyNote() {

@@ -26,7 +26,10 @@ export const INTERRUPTED = 'interrupted-upload';
 function reasonOf(error) {
   if (error.code === DISK_FULL) return 'the disk is full. Ask an administrator for more space.';
   if (error instanceof DOMException) return 'the file cannot be read. It may have been moved or changed.';
-  return error.message.startsWith('quota exceeded') ? 'the storage quota would be exceeded. Delete files, or ask an administrator to raise it.' : error.message;
+  if (!error.message.startsWith('quota exceeded')) return error.message;
+
+  const abort = error.message.includes('unfinished uploads') ? ' choose Unfinished uploads in My files and abort them,' : '';
+  return `the storage quota would be exceeded. Delete files,${abort} or ask an administrator to raise it.`;
 }
 
 /** @type {Queue | undefined} */
