@@ -32,8 +32,12 @@ impl Accounts {
         {
             return Err(error.into());
         }
-        let first_key = ListQuery { prefix: folder.prefix.clone(), max: 1, ..ListQuery::default() };
-        if context.views.names()?.list(HOME_BUCKET, &first_key)?.objects.is_empty() {
+
+        // Even a home with files needs its marker, or it would vanish with the last of them.
+        let current = context.views.names()?.object(HOME_BUCKET, &folder.prefix)?;
+        if current.is_none_or(|current| current.marker) {
+            let first_key = ListQuery { prefix: folder.prefix.clone(), max: 1, ..ListQuery::default() };
+            let has_files = !context.views.names()?.list(HOME_BUCKET, &first_key)?.objects.is_empty();
             let request = PutRequest {
                 bucket: folder.bucket,
                 key: folder.prefix,
@@ -48,6 +52,7 @@ impl Accounts {
             };
             match objects.put(request, futures::stream::empty(), Verify::default()).await {
                 Ok(_) | Err(ObjectError::Precondition(_)) => {}
+                Err(error) if has_files => tracing::warn!(%error, "cannot add the marker of a home"),
                 Err(error) => return Err(error.into()),
             }
         }

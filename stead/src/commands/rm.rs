@@ -4,12 +4,11 @@ use super::ls::Pages;
 use super::path::{ObjectPath, object, parse_path};
 use super::versions::first_versions;
 use crate::args::{Global, Rm};
-use crate::client::{Client, Needs, Url, empty, find, read, request};
+use crate::client::{Client, Needs, Url, find};
 use crate::codes;
 use crate::failure::{self, Failure};
 use crate::output;
 use futures::StreamExt;
-use http::Method;
 use stead_client::wire;
 
 /// Deletes that run at the same time.
@@ -82,8 +81,7 @@ async fn remove(client: &Client, path: &str, args: &Rm) -> Result<u64, Failure> 
         Err(failure) if version.is_some() && failure.is(codes::DELETE_MARKER) => {}
         other => drop(other?),
     }
-    delete(client, url(&place, version)).await?;
-    Ok(1)
+    delete(client, url(&place, version)).await
 }
 
 fn nothing(place: &ObjectPath, versions: bool) -> Failure {
@@ -121,14 +119,18 @@ async fn all_versions(client: &Client, selection: &Selection) -> Result<u64, Fai
     loop {
         let mut page = first_versions(client, &selection.place).await?;
         page.retain(|version| selection.contains(version));
-        if page.is_empty() {
-            return Ok(deleted);
-        }
+
+        let before = deleted;
         let targets = page.into_iter().map(|version| {
             let id = version.version.clone();
             (version, Some(id))
         });
         delete_all(client, targets, None, &mut deleted).await?;
+
+        // The marker of a home stays, so the last page need not be empty.
+        if deleted == before {
+            return Ok(deleted);
+        }
     }
 }
 
@@ -145,12 +147,12 @@ async fn delete_all(
         })
         .buffer_unordered(AT_ONCE);
     while let Some(done) = running.next().await {
-        done.map_err(|failure| {
+        let count = done.map_err(|failure| {
             let done = output::count(*deleted, "object");
             let message = format!("after {done}: {} [{}]", failure.message, failure.code);
             Failure::new(codes::PARTIAL, message).next(failure.next)
         })?;
-        *deleted += 1;
+        *deleted += count;
     }
     Ok(())
 }
@@ -159,6 +161,8 @@ fn url(place: &ObjectPath, version: Option<&str>) -> Url {
     Url::new("/api/v1/objects").segment(&place.bucket).key(&place.key).maybe("version", version)
 }
 
-async fn delete(client: &Client, url: Url) -> Result<wire::Deleted, Failure> {
-    read(client.send(request(Method::DELETE, url, empty())?).await?).await
+/// Returns the number of objects that the node has deleted: one or none.
+async fn delete(client: &Client, url: Url) -> Result<u64, Failure> {
+    let done: wire::Deleted = client.delete(url).await?;
+    Ok(done.position.is_some().into())
 }

@@ -6,6 +6,9 @@ use crate::{Change, ErrorKind, Kind, NewFile, Node, Result, Share, Stat};
 use stead_module::FollowsMoves;
 use stead_module::FollowsPrefix;
 use stead_objects::Version;
+use stead_objects::file_protocols::is_mount;
+use stead_objects::restore::Audience;
+use stead_view::names::quotas_below;
 
 /// The most names of one file. Each is an object, and a write updates all of them.
 pub const MAX_LINKS: usize = 1000;
@@ -79,6 +82,14 @@ impl Share {
             let directory = edit.tree.directory(directory)?;
             let entry = existing(edit.tree, &directory, name)?;
             check_removable(edit.tree, &entry, is_directory)?;
+            if self.files.objects.is_fixed_home(&self.caller.identity, &self.bucket, &entry.key)? {
+                // The batch keeps the marker. After a success, a kernel would treat the directory as gone.
+                return match is_mount(&self.caller.via.protocol) {
+                    true => Err(ErrorKind::NotPermitted.with("a home cannot be removed")),
+                    false => edit.delete(&entry),
+                };
+            }
+
             // The marker comes first, so that the removal updates its mtime.
             if !only_delete {
                 keep_directory(edit, &directory)?;
@@ -190,7 +201,8 @@ fn move_directory(edit: &mut Edit<'_>, source: &Entry, key: &str) -> Result<()> 
     let is_small = tree.list(&source.key, None, false, SMALL_DIRECTORY_KEYS)?.next.is_none();
     // Only a redirect takes the trash along, and keeps that of the destination apart from it.
     let has_history = |folder| tree.names.has_history(&tree.share.bucket, folder);
-    let needs_redirect = !is_small || has_history(&source.key)? || has_history(key)?;
+    let needs_redirect =
+        !is_small || has_history(&source.key)? || has_history(key)? || has_share_or_quota(tree, &source.key)?;
     if needs_redirect
         && !is_followed(tree.share, &source.key, key)?
         && edit.redirect(source, key, replaced)?
@@ -203,6 +215,13 @@ fn move_directory(edit: &mut Edit<'_>, source: &Entry, key: &str) -> Result<()> 
     entries
         .iter()
         .try_for_each(|entry| move_entry(edit, entry, &format!("{key}{}", &entry.key[source.key.len()..])))
+}
+
+/// Shares, links and quotas follow a rename. They return with a restore only if it can take back a redirect.
+fn has_share_or_quota(tree: &Tree<'_>, directory: &str) -> Result<bool> {
+    let bucket = &tree.share.bucket;
+    Ok(!quotas_below(&tree.names, bucket, directory)?.is_empty()
+        || Audience::exists_within(tree.share.files.host.context(), bucket, directory)?)
 }
 
 /// Whether a module acts on single keys in either directory.

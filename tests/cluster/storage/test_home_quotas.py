@@ -1,13 +1,15 @@
 """Each home pays for its own history and for its uploads."""
 
+import json
 import os
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from accounts import call, ok, s3, s3_code
+from accounts import call, command, ok, s3, s3_code
+from mounts import remote
 from nodes import Cluster, Node, wait_for
 from office import User, agreed, start, unless_refused
-from shares import NfsError
+from shares import Dav, NfsError
 from storage import MIB
 
 
@@ -15,6 +17,14 @@ def save(user: User, key: str, mib: int) -> bytes:
     content = os.urandom(mib * MIB)
     user.s3.put_object(Bucket="home", Key=key, Body=content)
     return content
+
+
+def stead(user: User, *words: str, check: bool = True):
+    return command(*remote(user.node, user.key), *words, check=check)
+
+
+def keys(user: User) -> list[str]:
+    return [item["Key"] for item in user.s3.list_objects_v2(Bucket="home", Prefix=f"{user.name}/").get("Contents", [])]
 
 
 def position(node: Node) -> int:
@@ -49,7 +59,8 @@ def test_saves_push_out_only_their_own_surplus_versions(cluster: Cluster, quotas
     wait_for_history(node, 12 + 16)
 
     assert kim.api("GET", f"objects/home/kim/notes?at={early}") == notes
-    assert call(node, node.ready, "GET", f"objects/home/kim/mail/box?at={early}").status == 410
+    for key, status in (node.ready, 410), (kim.key, 410), (ben.key, 403):
+        assert call(node, key, "GET", f"objects/home/kim/mail/box?at={early}").status == status
     assert call(node, node.ready, "GET", f"objects/home?prefix=ben%2F&at={early}").status == 200
     assert call(node, node.ready, "GET", f"objects/home?prefix=kim%2F&at={early}").status == 410
     node.run("view", "rebuild")
@@ -113,6 +124,68 @@ def test_an_unfinished_upload_counts_in_every_protocol(cluster: Cluster) -> None
     assert agreed(ana.writes("office/team/file", bytes(20 << 10)))
 
 
+def test_a_member_lists_and_aborts_only_her_own_unfinished_uploads(cluster: Cluster) -> None:
+    node, (_, ben, kim) = start(cluster)
+    node.run("quota", "set", "home/*", "--size", "100KiB")
+    for user, key in (ben, "ben/film"), (kim, "kim/film"), (kim, "kim/films/one"):
+        upload = user.s3.create_multipart_upload(Bucket="home", Key=key)["UploadId"]
+        user.s3.upload_part(Bucket="home", Key=key, UploadId=upload, PartNumber=1, Body=bytes(50 << 10))
+
+    def listed(user: User, *words: str) -> list[tuple[str, int]]:
+        return [(item["key"], item["bytes"]) for item in json.loads(stead(user, "quota", "uploads", *words, "--json").stdout)["items"]]
+
+    assert "stead quota uploads" in call(node, kim.key, "PUT", "objects/home/kim/letter", b"x").json["next"]
+    first = ok(node, kim.key, "GET", "uploads?path=home%2Fkim&limit=1")
+    second = ok(node, kim.key, "GET", f"uploads?path=home%2Fkim&cursor={first['next']}")
+    assert [item["key"] for item in first["items"] + second["items"]] == ["kim/film", "kim/films/one"]
+    for path in "home", "home/ben":
+        assert stead(kim, "quota", "uploads", path, "--abort", check=False).returncode
+
+    assert listed(kim, "home/kim/film", "--abort") == [("kim/film", 50 << 10)]
+    assert "aborted 1 upload" in stead(kim, "quota", "uploads", "home/kim/", "--abort").stdout
+    assert (listed(kim, "home/kim"), listed(ben, "home/ben")) == ([], [("ben/film", 50 << 10)])
+    kim.s3.put_object(Bucket="home", Key="kim/letter", Body=bytes(100 << 10))
+
+
+def test_deleting_a_home_only_empties_it(cluster: Cluster) -> None:
+    node, (_, _, kim) = start(cluster)
+    node.run("quota", "set", "home/*", "--size", "1MiB")
+
+    def over_s3() -> None:
+        assert "Errors" not in kim.s3.delete_objects(Bucket="home", Delete={"Objects": [{"Key": key} for key in keys(kim)]})
+
+    def over_webdav() -> None:
+        assert kim.dav("DELETE", "/home/kim/").status == 204
+
+    def with_versions() -> None:
+        node.s3().put_bucket_versioning(Bucket="home", VersioningConfiguration={"Status": "Enabled"})
+        stead(kim, "rm", "-r", "--versions", "home/kim/", "--yes")
+
+    assert kim.dav("PUT", "/home/kim/letter", b"x").status == 201
+    assert "deleted 1 object" in stead(kim, "rm", "-r", "home/kim/", "--yes").stdout
+    stead(kim, "undelete", "home/kim/")
+    assert keys(kim) == ["kim/", "kim/letter"]
+    assert "only the contents" in node.run("mv", "home/kim/", "home/other/", check=False).stderr
+
+    for empty in over_s3, over_webdav, lambda: node.run("mv", "home/kim/", "office/kim/"), lambda: node.run("rm", "-r", "home/", "--yes"), with_versions:
+        assert kim.dav("PUT", "/home/kim/letter", b"x").status < 300
+        empty()
+        assert keys(kim) == ["kim/"]
+
+    kim.delete("home/kim", "smb")
+    assert kim.listings("home/kim/") == {"s3": [], "webdav": [], "smb": []}
+    assert "home/kim/" in node.run("quota", "list").stdout
+
+
+def test_the_folder_of_a_former_member_can_replace_a_home(cluster: Cluster) -> None:
+    node, (_, ben, kim) = start(cluster)
+    save(ben, "ben/letter", 0)
+    node.run("user", "offboard", "ben", "--yes")
+    admin = Dav(node)
+    assert admin.move("/home/ben/", "/home/kim/") < 300
+    assert keys(kim) == ["kim/", "kim/letter"]
+
+
 def test_many_parts_fill_the_quota_of_a_tenant_exactly(cluster: Cluster) -> None:
     node = cluster.found()
     node.run("tenant", "create", "acme")
@@ -132,15 +205,21 @@ def test_many_parts_fill_the_quota_of_a_tenant_exactly(cluster: Cluster) -> None
 
 def test_a_chosen_size_limits_all_homes_and_spares_the_small_ones(cluster: Cluster) -> None:
     node, (_, ben, kim) = start(cluster)
-    thesis = save(ben, "ben/thesis", 2)
-    ben.s3.delete_object(Bucket="home", Key="ben/thesis")
+    # Ben's history is exactly half of the size, and mostly surplus.
+    drafts = {}
+    for _ in range(4):
+        content = save(ben, "ben/thesis", 1)
+        drafts[position(node)] = content
     # Long names spread the eviction over several events.
-    for _ in range(200):
-        kim.s3.put_object(Bucket="home", Key="kim/" + "x" * 250, Body=os.urandom(32 << 10))
+    for number in range(200):
+        key = f"kim/{number:x<250}"
+        kim.s3.put_object(Bucket="home", Key=key, Body=os.urandom(32 << 10))
+        kim.s3.delete_object(Bucket="home", Key=key)
 
-    node.run("bucket", "set", "home", "--history-size", "3MiB", "--yes")
-    wait_for_history(node, 3)
-    assert undeleted(ben, "ben/thesis") == thesis
+    node.run("bucket", "set", "home", "--history-size", "6MiB", "--yes")
+    wait_for_history(node, 6)
+    for at, content in drafts.items():
+        assert ben.api("GET", f"objects/home/ben/thesis?at={at}") == content
 
 
 def test_unflushed_writes_hold_their_room(cluster: Cluster) -> None:

@@ -22,6 +22,8 @@ pub struct Batch {
     caller: Caller,
     require: Vec<Precondition>,
     events: Vec<Draft>,
+    /// The deletions of homes' markers. They take place only if a rename replaces the home.
+    home_deletions: Vec<Draft>,
     blocks: Vec<(Cid, Bytes)>,
     /// The CIDs of `blocks`.
     inline: HashSet<Cid>,
@@ -38,6 +40,7 @@ impl Objects {
             caller: caller.clone(),
             require: vec![Precondition::BucketExists(bucket.to_owned())],
             events: Vec::new(),
+            home_deletions: Vec::new(),
             blocks: Vec::new(),
             inline: HashSet::new(),
             sizes: Vec::new(),
@@ -102,7 +105,7 @@ impl Batch {
         Ok(())
     }
 
-    /// Deletes a key's current version, or adds a delete marker in a versioned bucket.
+    /// Deletes a key's current version, or adds a delete marker in a versioned bucket. A home keeps its marker.
     pub fn delete(&mut self, key: &str) -> Result<(), ObjectError> {
         let who = &self.caller.identity;
         self.objects.context().authorize_object(who, Action::DeleteObject, &self.bucket, key, None)?;
@@ -113,7 +116,13 @@ impl Batch {
             version: None,
             via: self.caller.via.clone(),
         };
-        self.events.push(self.objects.draft(who, deleted));
+        let draft = self.objects.draft(who, deleted);
+        if self.objects.removes_home(who, &self.bucket, key, None)? {
+            self.home_deletions.push(draft);
+            return Ok(());
+        }
+
+        self.events.push(draft);
         self.sizes.push((key.to_owned(), None));
         Ok(())
     }
@@ -130,6 +139,11 @@ impl Batch {
 
     /// Returns the position of the first event once all are durable.
     pub async fn commit(mut self) -> Result<Position, ObjectError> {
+        if self.events.is_empty() && !self.home_deletions.is_empty() {
+            let context = self.objects.context();
+            return Ok(context.views.position(&context.tenant));
+        }
+
         if let Some(binding) = self.objects.binding(&self.bucket)? {
             let (mut puts, mut added) = (Vec::new(), Vec::new());
             {

@@ -183,7 +183,8 @@ impl Objects {
         let nothing =
             || DeleteOutput { key: key.clone(), version: version.clone(), marker: false, position: None };
         let makes_marker = version.is_none() && versioning != Versioning::Off;
-        if current.is_none() && !makes_marker {
+        let is_missing = current.is_none() && !makes_marker;
+        if is_missing || self.removes_home(&caller.identity, bucket, key, version.as_deref())? {
             return Ok(Plan { done: nothing(), event: None, require: Vec::new() });
         }
         if version.is_none() && !makes_marker && current.as_ref().is_some_and(|record| record.marker) {

@@ -13,11 +13,17 @@ impl Objects {
     /// Deletes the entries that are not locked, in use, or changed since they were listed. Returns their number.
     pub async fn expire(&self, bucket: &str, due: Vec<Expiry>, caller: &Caller) -> Result<u64, ObjectError> {
         let who = &caller.identity;
-        for Expiry { key, version, .. } in &due {
-            self.context.authorize_object(who, Action::DeleteObject, bucket, key, version.as_deref())?;
+        let mut removable = Vec::with_capacity(due.len());
+        for expiry in due {
+            let version = expiry.version.as_deref();
+            self.context.authorize_object(who, Action::DeleteObject, bucket, &expiry.key, version)?;
+            if !self.removes_home(who, bucket, &expiry.key, version)? {
+                removable.push(expiry);
+            }
         }
+
         let mut deleted = 0;
-        for batch in due.chunks(BATCH) {
+        for batch in removable.chunks(BATCH) {
             match self.expire_batch(bucket, batch, caller).await {
                 Ok(()) => deleted += batch.len() as u64,
                 Err(error) if is_stale(&error) => {

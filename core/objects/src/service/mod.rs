@@ -23,6 +23,7 @@ mod editor;
 mod expire;
 mod grant;
 mod head;
+mod homes;
 mod ingest;
 mod keys;
 mod lanes;

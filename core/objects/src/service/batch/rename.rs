@@ -73,6 +73,16 @@ impl Batch {
         replaced: u64,
         keys: Option<u64>,
     ) -> Result<(), ObjectError> {
+        let who = &self.caller.identity;
+        if self.objects.is_fixed_home(who, &self.bucket, from)? {
+            return Err(ObjectError::Denied {
+                who: who.principal.0.clone(),
+                what: "move the home of an active user, only the contents of".into(),
+                on: format!("{}/{from}", self.bucket),
+            });
+        }
+        self.events.append(&mut self.home_deletions);
+
         let mut rename = DirectoryRename::new(&self.bucket, from, to, self.caller.via.clone());
         (rename.replaced, rename.keys) = (replaced, keys);
         crate::key_stamp::add_stamp(&mut rename.via, &self.caller.identity);
