@@ -31,7 +31,8 @@ function upsd(says) {
   const list = (what, lines) => `BEGIN LIST ${what}\n${lines.map((line) => `${line}\n`).join('')}END LIST ${what}\n`;
   return tcp((socket) => {
     socket.on('error', () => {});
-    createInterface({ input: socket }).on('line', (line) => {
+    // The interface repeats the errors of its socket, such as a reset when the node stops.
+    createInterface({ input: socket }).on('error', () => {}).on('line', (line) => {
       if (line === 'LIST UPS') socket.write(list('UPS', ['UPS rack "The rack"']));
       else if (line === 'LIST VAR rack') socket.write(list('VAR rack', Object.entries(says.ups).map(([name, value]) => `VAR rack ${name} "${value}"`)));
       else socket.end('OK Goodbye\n');
