@@ -9,6 +9,7 @@ import os
 import subprocess
 
 import pytest
+from accounts import ok
 from nodes import wait_for
 from shares import Dav, Nfs, NfsError, errno_of, export, keys, mounted
 from storage import MIB, put, verify
@@ -21,11 +22,11 @@ def test_no_other_descriptor_hides_lost_writes_from_the_writer(cluster):
     with mounted(node) as box:
         writer, other = (os.open(box / "f", os.O_CREAT | os.O_WRONLY) for _ in range(2))
         os.write(writer, b"a" * 2000)
-        put(node, {"filler": bytes(2000)})
+        ok(node, node.ready, "PUT", "quotas/box", {"bytes": 1000})
         assert errno_of(os.close, other) == errno.EDQUOT
         assert (box / "f").read_bytes() == b""
         subprocess.run(["true"], check=True)
-        node.s3().delete_object(Bucket="box", Key="filler")
+        ok(node, node.ready, "PUT", "quotas/box", {"bytes": 3000})
         os.write(writer, b"b")
         assert errno_of(os.close, os.dup(writer)) == errno.EIO
         assert errno_of(os.fsync, writer) == errno.EIO
