@@ -50,7 +50,7 @@ pub struct Trash<'a> {
     files: RefCell<HashMap<String, Rc<[File]>>>,
 }
 
-/// What has become of a deleted file.
+/// The status of a deleted file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Status {
     /// It is in the trash.

@@ -40,7 +40,7 @@ struct Walk<'a> {
     prefix_bytes: usize,
 }
 
-/// What one walk knows about a key.
+/// The summary of a key in one walk.
 #[derive(Default)]
 struct Summary {
     /// The position of the object that the key had at the compared position.

@@ -27,7 +27,7 @@ pub struct RestoreFiles {
     /// Only counts the files.
     #[serde(default)]
     pub dry_run: bool,
-    /// What to do with missing files that only older snapshots have. By default, those are not read.
+    /// The action for missing files that only older snapshots have. By default, those are not read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub older: Option<OlderSnapshots>,
 }

@@ -14,7 +14,7 @@ const MAGIC_BYTES: usize = 3;
 const LATEST_SAMPLES: usize = 3;
 const EARLIEST_SAMPLES: usize = 32;
 
-/// What happened to the content of a file.
+/// The kind of change to a file's content.
 #[derive(Clone, Copy, PartialEq)]
 enum Outcome {
     /// Text or a file header became random bytes.

@@ -35,7 +35,7 @@ pub struct PathRestore {
     pub cursor: Option<String>,
 }
 
-/// What a restore does with a key.
+/// The action that a restore takes for a key.
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum RestoreAction {
