@@ -8,10 +8,11 @@ pub use logs::{WorkloadLine, WorkloadLogs};
 pub(crate) use sessions::{find_instance, owner};
 
 use crate::rpc::Warning;
-use crate::{NO_NODE, NOT_FOUND, Scheduler, Submission};
+use crate::{NO_NODE, NOT_FOUND, Scheduler, SourceChange, Submission};
 use logs::{LogQuery, local_logs, logs};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 use sessions::{exchange, open};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,6 +45,9 @@ pub struct WorkloadInfo {
     pub replicas: BTreeMap<String, u32>,
     /// Its published ports and host names.
     pub endpoints: Vec<String>,
+    /// Only administrators can reach it, until one releases it.
+    #[serde(default)]
+    pub held: bool,
     /// Its instances.
     pub instances: Vec<InstanceInfo>,
     /// The retained revisions, oldest first.
@@ -65,6 +69,9 @@ pub struct WorkloadDetails {
     /// The URLs of its host names at the ingress.
     #[serde(default)]
     pub urls: Vec<String>,
+    /// The revision that a rollback of an app deploys by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollback_to: Option<u32>,
     /// Present for a job that is a gang.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gang: Option<GangInfo>,
@@ -161,6 +168,29 @@ struct SubmitQuery {
     /// The volumes to create from earlier imports on this node, separated by commas.
     #[serde(default)]
     imports: String,
+    /// Continue even if an app's data would lose its mount.
+    #[serde(default)]
+    allow_unmounted: bool,
+}
+
+/// A workload's services, and the source of an app.
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "WorkloadSubmission")]
+pub struct SubmitBody {
+    /// The services.
+    #[serde(flatten)]
+    pub deployment: Deployment,
+    /// The project or the template from which an app's services were made.
+    #[serde(default)]
+    pub source: SourceChange,
+}
+
+impl SubmitBody {
+    /// Serde's `flatten` cannot read maps with numeric keys, so the two parts are read separately.
+    fn parse(mut body: Map<String, Value>) -> serde_json::Result<Self> {
+        let source = body.remove("source").map(serde_json::from_value).transpose()?;
+        Ok(Self { deployment: serde_json::from_value(body.into())?, source: source.unwrap_or_default() })
+    }
 }
 
 #[derive(Clone)]
@@ -181,7 +211,7 @@ pub fn routes(kind: Kind) -> Vec<Endpoint> {
         delete(path(""), tag, "Stops and deletes a workload in the background; its volumes stay", remove).status(202),
     ];
     if kind.module() == "apps" {
-        routes.push(put(path(""), tag, "Creates a workload, or starts an app's update", submit).query::<SubmitQuery>().takes::<Deployment>().json::<WorkloadInfo>());
+        routes.push(put(path(""), tag, "Creates a workload, or starts an app's update", submit).query::<SubmitQuery>().takes::<SubmitBody>().json::<WorkloadInfo>());
     }
     if !kind.is_batch() {
         routes.extend([
@@ -192,6 +222,7 @@ pub fn routes(kind: Kind) -> Vec<Endpoint> {
     }
     if kind == Kind::App {
         routes.extend(crate::app_api::routes());
+        routes.extend(crate::hold::access::routes());
     }
     routes.into_iter().map(|route| route.with_state_from(move |context| Scope(context, kind))).collect()
 }
@@ -241,6 +272,7 @@ impl Scheduler {
             revision: workload.status.current,
             replicas: workload.services().map(|(name, service)| (name.clone(), service.replicas)).collect(),
             endpoints: workload.services().flat_map(|(_, service)| endpoints(service)).collect(),
+            held: self.snapshot().is_ok_and(|snapshot| snapshot.is_held(workload)),
             instances: workload.instances.iter().map(describe).collect(),
             revisions: workload.revisions.iter().map(revision).collect(),
         }
@@ -301,15 +333,21 @@ async fn show(State(scope): State<Scope>, Path(name): Name) -> Reply<WorkloadDet
     let mut warnings =
         Vec::from_iter(survey.warnings.into_iter().filter(is_relevant).map(|warning| warning.text));
     if data.update.is_some() && workload.status.phase == Phase::Failed {
+        let reason = data.hold_reason(workload).map(|reason| format!(", and {reason}")).unwrap_or_default();
         warnings.push(format!(
-            "the update may have changed data, so it was not rolled back; deploy a fix, or run `stead app rollback {name}` with --with-data or --keep-data"
+            "the update may have changed data{reason}, so it was not rolled back; deploy a fix, or run `stead app rollback {name}` with --with-data or --keep-data"
         ));
     }
+
+    let rejected = scheduler.rejected_revisions(workload)?;
+    let rollback_to =
+        workload.rollback_target(&rejected).filter(|_| scope.1 == Kind::App).map(|one| one.number);
     Ok(Json(WorkloadDetails {
         info: scheduler.describe(workload, &survey.nodes),
         warnings,
         snapshots: data.snapshots,
         urls: scheduler.urls(workload),
+        rollback_to,
         gang: snapshot
             .gangs
             .get(&workload.id)
@@ -321,13 +359,24 @@ async fn submit(
     State(scope): State<Scope>,
     Extension(caller): Extension<Caller>,
     Path(name): Name,
-    Query(SubmitQuery { dry_run, imports }): Query<SubmitQuery>,
-    JsonBody(deployment): JsonBody<Deployment>,
+    Query(SubmitQuery { dry_run, imports, allow_unmounted }): Query<SubmitQuery>,
+    JsonBody(body): JsonBody<Map<String, Value>>,
 ) -> Result<Response, ApiError> {
-    let (scheduler, submission) = (
-        scope.scheduler()?,
-        Submission { kind: scope.1, name: name.clone(), deployment, dry_run, ..Submission::default() },
-    );
+    let SubmitBody { deployment, source } = SubmitBody::parse(body).map_err(|error| {
+        ApiError::invalid(format!("invalid request body: {error}"))
+            .next("see /api/v1/openapi.json for this endpoint's JSON schema")
+    })?;
+
+    let scheduler = scope.scheduler()?;
+    let submission = Submission {
+        kind: scope.1,
+        name: name.clone(),
+        deployment,
+        dry_run,
+        allow_unmounted,
+        source,
+        ..Submission::default()
+    };
     let imports = Vec::from_iter(imports.split_terminator(',').map(str::to_owned));
     let changed = scheduler.submit_importing(&caller, submission, &imports).await.map_err(refusal)?;
     match dry_run {

@@ -1,30 +1,19 @@
-//! Snapshots before updates, and rollbacks with or without data.
-//!
-//! A snapshot or a restore changes all volumes of an app and the app itself in one append.
+//! Rollbacks with or without data.
 
-use crate::rpc::Warning;
-use crate::service::{Snapshot, check_not_removing};
-use crate::state::{RestoreRequested, Restored, Rolled, SUBJECT, Scaled, UpdateBegun, key, stopped_key};
-use crate::{NOT_FOUND, Scheduler};
-use std::collections::BTreeSet;
+pub(crate) mod api;
+mod sign_in;
+mod target;
+
+use crate::service::{check_access, check_not_removing};
+use crate::state::{RestoreRequested, Rolled, SUBJECT, Scaled, key, stopped_key};
+use crate::{Scheduler, Snapshot, compare};
+use api::{RollbackPlan, RollbackQuery};
 use stead_module::auth::Caller;
-use stead_module::state::StateError;
+use stead_module::state::{StateError, Transaction};
 use stead_module::{Failure, codes};
-use stead_volumes::{ROLLBACK_SNAPSHOT_PREFIX, Volumes};
-use stead_workload::{AppData, DataSnapshot, Kind, Phase, Revision, VolumeOrigin, Workload};
-
-/// A busy volume can write a checkpoint between the preparation of an append and its commit.
-const MAX_ATTEMPTS: usize = 10;
-
-/// The data that a rollback leaves in the volumes.
-#[derive(Clone, Copy, PartialEq)]
-pub enum Data {
-    /// The current data, unless a migration may be unfinished.
-    CurrentIfSafe,
-    Current,
-    /// The snapshot that was taken when the revision was replaced.
-    Restored,
-}
+use stead_workload::{
+    AppData, Comparison, DataSnapshot, Kind, Phase, Revision, VolumeOrigin, Workload, unmounted,
+};
 
 /// Refuses a revision that would run on a restore in progress, or on data that later code has left half migrated.
 pub fn check_data(data: &AppData, workload: &Workload, revision: &Revision) -> Result<(), Failure> {
@@ -65,157 +54,134 @@ fn check_imports(workload: &Workload, revision: &Revision) -> Result<(), Failure
     })
 }
 
-/// The revision for a rollback, and its snapshot if the data is restored.
-pub fn target<'a>(
-    workload: &'a Workload,
-    data: &AppData,
-    to: Option<u32>,
-    mode: Data,
-) -> Result<(&'a Revision, Option<DataSnapshot>), Failure> {
-    let (name, current) = (&workload.name, workload.status.current);
-    let missing = |what: &str| {
-        Failure::new(NOT_FOUND, format!("app {name} has no such {what} to roll back to"))
-            .next(format!("run `stead app show {name}`"))
-    };
-    if mode == Data::Restored {
-        let is_wanted = |one: &&DataSnapshot| to.map_or(!one.superseded, |to| one.revision == to);
-        let snapshot = data.snapshots.iter().rfind(is_wanted).ok_or_else(|| missing("snapshot"))?;
-        return Ok((
-            workload.revision(snapshot.revision).ok_or_else(|| missing("revision"))?,
-            Some(snapshot.clone()),
-        ));
-    }
-    let is_wanted = |one: &&Revision| to.map_or(one.completed && one.number < current, |to| one.number == to);
-    Ok((workload.revisions.iter().rfind(is_wanted).ok_or_else(|| missing("revision"))?, None))
+/// A rollback at one state of the app.
+struct Rollback<'a> {
+    app: &'a Workload,
+    /// The target, with the sign-in that it inherits.
+    revision: Revision,
+    snapshot: Option<DataSnapshot>,
+    plan: RollbackPlan,
 }
 
 impl Scheduler {
-    /// Rolls out a retained revision: by default, the latest earlier one that was rolled out completely.
-    pub(crate) async fn roll_back(
+    /// Chooses the target, and compares it with the current revision. It changes nothing.
+    async fn plan_rollback<'a>(
         &self,
+        state: &'a Snapshot,
         caller: &Caller,
         name: &str,
-        to: Option<u32>,
-        mode: Data,
-    ) -> Result<(), Failure> {
+        query: &RollbackQuery,
+    ) -> Result<Rollback<'a>, Failure> {
         crate::managed::refuse(name)?;
-        let state = self.current().await?;
-        if let (_, Some(snapshot)) =
-            target(state.find(Kind::App, name)?, &state.data_of(Kind::App, name), to, mode)?
-        {
-            if snapshot.volumes.is_empty() {
-                return Err(crate::invalid(format!("app {name} has no volumes that can be restored"))
-                    .next("use --keep-data"));
+        query.check()?;
+        let app = state.find(Kind::App, name)?;
+        check_access(caller, app)?;
+
+        let rejected = self.rejected_revisions(app)?;
+        let (target, snapshot) = target::choose(app, &state.data_of(Kind::App, name), &rejected, query)?;
+        let snapshot = snapshot.map(|one| state.select_restored(name, one, query.databases)).transpose()?;
+
+        // With consent, a damaged revision can still be rolled back.
+        let old = self.deployment(app).await;
+        let new = self.deployment_at(app, target.number).await;
+        let comparison = match (&old, &new) {
+            (Ok(old), Ok(new)) => {
+                Comparison { unmounted: unmounted(name, old, new), ..Comparison::default() }
             }
-            for volume in &snapshot.volumes {
-                self.host.require::<Volumes>()?.require_snapshot(volume, &snapshot.name).await.map_err(
-                    |failure| failure.next("the snapshot or its volume was deleted; use --keep-data"),
-                )?;
-            }
-        }
-        let change = self.change(caller, Kind::App, name, |state, workload, transaction| {
-            check_not_removing(workload)?;
-            let (data, key) = (state.data_of(Kind::App, name), key(Kind::App, name));
-            let (revision, snapshot) = target(workload, &data, to, mode)?;
-            state.check_claims(Kind::App, name, revision)?;
-            self.check_shared_hosts(state, caller, (Kind::App, name), revision)?;
-            if mode == Data::CurrentIfSafe {
-                check_data(&data, workload, revision).and(check_imports(workload, revision))?;
-            }
-            transaction.append(SUBJECT, &Rolled { key: key.clone(), revision: revision.number })?;
-            // A revision that was stopped for its update runs again.
-            for (service, _) in revision.services.iter().filter(|(_, service)| service.replicas == 0) {
-                if let Some(&replicas) = data
-                    .stopped
-                    .get(&stopped_key(revision.number, service))
-                    .filter(|_| workload.status.phase != Phase::Stopped)
-                {
-                    transaction
-                        .append(SUBJECT, &Scaled { key: key.clone(), service: service.clone(), replicas })?;
-                }
-            }
-            if let Some(snapshot) = snapshot {
-                let replaced = if data.restore.is_some() { data.replaced } else { workload.status.current };
-                transaction.append(SUBJECT, &RestoreRequested { key, snapshot, replaced })?;
-            }
-            Ok(())
-        });
-        change.await
+            (Err(failure), _) | (_, Err(failure)) => Comparison::failed(&failure.message),
+        };
+
+        let (revision, bypass) = self.inherit_sign_in(state, app, target)?;
+        let missing = self.missing_client(app, &revision, new.as_ref().ok()).await?;
+        let plan = RollbackPlan {
+            revision: revision.number,
+            summary: revision.summary.clone(),
+            at: revision.at.clone(),
+            snapshot: snapshot.as_ref().map(|one| one.name.clone()),
+            requires_sign_in: !revision.sign_in_clients().is_empty(),
+            sign_in_problem: bypass.or(missing),
+            comparison,
+        };
+        Ok(Rollback { app, revision, snapshot, plan })
     }
 
-    /// Takes the snapshot or performs the restore that an app is waiting for, if any.
-    pub(crate) async fn run_data_step(&self, name: &str) -> Result<(), Failure> {
-        let result = self.try_data_step(name).await;
-        let mut errors = self.data_errors.lock();
-        match &result {
-            Ok(()) => errors.remove(name),
-            Err(failure) => errors.insert(name.to_owned(), failure.message.clone()),
-        };
-        result
-    }
-
-    /// The failures of the snapshots and restores that apps are still waiting for.
-    pub(crate) fn data_warnings(&self) -> Vec<Warning> {
-        let (state, mut errors) = (self.snapshot().unwrap_or_default(), self.data_errors.lock());
-        errors.retain(|name, _| next_snapshot(&state, name).is_some());
-        let warn = |(name, error): (&String, &String)| Warning {
-            workload: state.find(Kind::App, name).ok().map(|workload| workload.id),
-            text: format!("cannot take or restore a snapshot of app {name}: {error}"),
-        };
-        errors.iter().map(warn).collect()
-    }
-
-    async fn try_data_step(&self, name: &str) -> Result<(), Failure> {
-        let (volumes, first) = (self.host.require::<Volumes>()?, self.current().await?);
-        let Some(mut new) = next_snapshot(&first, name) else {
-            return Ok(());
-        };
-        let wanted = new.clone();
-        new.name = format!("{ROLLBACK_SNAPSHOT_PREFIX}{}-{}", new.revision, first.revision);
-        new.volumes = volumes.sync_for_snapshots(&wanted.volumes).await?;
-        for _ in 0..MAX_ATTEMPTS {
+    /// Rolls out a retained revision.
+    async fn roll_back(&self, caller: &Caller, name: &str, query: &RollbackQuery) -> Result<(), Failure> {
+        let mut query = query.clone();
+        loop {
             let state = self.current().await?;
-            if next_snapshot(&state, name).as_ref() != Some(&wanted) {
-                return Ok(());
-            }
-            let (data, key) = (state.data_of(Kind::App, name), key(Kind::App, name));
-            let kept = Vec::from_iter(data.snapshots_with(&new).into_iter().map(|snapshot| snapshot.name));
-            let mut transaction = self.host.state().transaction(&self.system);
+            let rollback = self.plan_rollback(&state, caller, name, &query).await?;
+            // Another attempt must not choose another target.
+            query.to = Some(rollback.plan.revision);
+            query.snapshot.clone_from(&rollback.plan.snapshot);
+            self.check_rollback(&state, caller, &rollback, &query).await?;
+
+            let mut transaction = self.host.state().transaction(caller);
             transaction.expect(SUBJECT, state.revision);
-            let restored = data.restore.as_ref();
-            for volume in restored.map_or(&new.volumes, |snapshot| &snapshot.volumes) {
-                let events = volumes.stage_snapshot(
-                    volume,
-                    &new.name,
-                    &kept,
-                    restored.map(|snapshot| snapshot.name.as_str()),
-                );
-                transaction.attach(events.await?);
-            }
-            match restored {
-                Some(_) => transaction.append(SUBJECT, &Restored { key, saved: new.clone() })?,
-                None => transaction.append(SUBJECT, &UpdateBegun { key, snapshot: new.clone() })?,
-            }
+            self.stage_rollback(&mut transaction, &state, rollback)?;
             match transaction.commit().await {
                 Err(StateError::Conflict) => {}
                 result => return Ok(result.map(drop)?),
             }
         }
-        Err(StateError::Conflict.into())
     }
-}
 
-/// The snapshot that an app is waiting for, without a name. A restore first keeps the data that it replaces.
-fn next_snapshot(state: &Snapshot, name: &str) -> Option<DataSnapshot> {
-    let (workload, data, mut snapshot) =
-        (state.find(Kind::App, name).ok()?, state.data_of(Kind::App, name), DataSnapshot::default());
-    if let Some(restored) = &data.restore {
-        (snapshot.revision, snapshot.volumes, snapshot.superseded) =
-            (data.replaced, restored.volumes.clone(), true);
-        return workload.instances.is_empty().then_some(snapshot);
+    async fn check_rollback(
+        &self,
+        state: &Snapshot,
+        caller: &Caller,
+        rollback: &Rollback<'_>,
+        query: &RollbackQuery,
+    ) -> Result<(), Failure> {
+        let Rollback { app, revision, snapshot, plan } = rollback;
+        let name = &app.name;
+        check_not_removing(app)?;
+        state.check_claims(Kind::App, name, revision)?;
+        self.check_shared_hosts(state, caller, (Kind::App, name), revision)?;
+        self.check_reopened_bypass(state, app, revision)?;
+
+        if let Some(problem) = plan.sign_in_problem.as_ref().filter(|_| !query.ignore_sign_in) {
+            return Err(Failure::new(codes::CONFLICT, problem)
+                .next("install the earlier version with a sign-in, or add --ignore-sign-in"));
+        }
+        if !query.with_data && !query.keep_data {
+            check_data(&state.data_of(Kind::App, name), app, revision).and(check_imports(app, revision))?;
+        }
+        if !query.allow_unmounted {
+            compare::require_mounts(&plan.comparison)?;
+        }
+        if let Some(snapshot) = snapshot {
+            self.prepare_restore(name, snapshot).await?;
+        }
+        Ok(())
     }
-    snapshot.revision = workload.status.stable.filter(|_| data.needs_snapshot(workload))?;
-    let services = workload.revision(snapshot.revision)?.services.values();
-    snapshot.volumes = BTreeSet::from_iter(services.flat_map(|service| service.volumes.iter().cloned()));
-    Some(snapshot)
+
+    fn stage_rollback(
+        &self,
+        transaction: &mut Transaction,
+        state: &Snapshot,
+        Rollback { app, revision, snapshot, .. }: Rollback<'_>,
+    ) -> Result<(), Failure> {
+        let data = state.data_of(Kind::App, &app.name);
+        let key = key(Kind::App, &app.name);
+        sign_in::stage(transaction, app, &revision)?;
+        self.stage_rejections(transaction, app, revision.number)?;
+        transaction.append(SUBJECT, &Rolled { key: key.clone(), revision: revision.number })?;
+
+        // A revision that was stopped for its update runs again.
+        for (service, _) in revision.services.iter().filter(|(_, service)| service.replicas == 0) {
+            let remembered = data.stopped.get(&stopped_key(revision.number, service));
+            if let Some(&replicas) = remembered.filter(|_| app.status.phase != Phase::Stopped) {
+                transaction
+                    .append(SUBJECT, &Scaled { key: key.clone(), service: service.clone(), replicas })?;
+            }
+        }
+
+        if let Some(snapshot) = snapshot {
+            state.hold_restored(app, &snapshot, transaction)?;
+            let replaced = if data.restore.is_some() { data.replaced } else { app.status.current };
+            transaction.append(SUBJECT, &RestoreRequested { key, snapshot, replaced })?;
+        }
+        Ok(())
+    }
 }

@@ -1,12 +1,14 @@
 //! Events and tables. All events have one subject, so every decision sees all reservations, ports and addresses.
 
-use crate::sources::{SOURCES, SourceRecorded};
+use crate::hold::{HOLDS, Hold};
+use crate::sources::{self, SOURCES, Source, SourceRecorded};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use stead_module::resources::trash;
 use stead_module::state::{Blob, Cid, Position, Schema, StateError, Table, Writer};
 use stead_workload::{
-    AppData, Change, DataSnapshot, Definition, Deployment, Gang, Kind, Phase, Revision, Task, Workload,
+    AppData, Change, DataSnapshot, Definition, Deployment, Gang, Kind, Phase, Port, Revision, Route, Task,
+    Workload,
 };
 
 pub const SUBJECT: &str = "workloads";
@@ -23,6 +25,10 @@ pub const PEERS: Table<Vec<Peer>> = Table::new("peers");
 
 pub fn key(kind: Kind, name: &str) -> String {
     format!("{kind}/{name}")
+}
+
+pub fn payload_key(key: &str, revision: u32) -> String {
+    format!("{key}@{revision}")
 }
 
 pub fn used_volume_key(key: &str, volume: &str) -> String {
@@ -45,6 +51,12 @@ pub struct Payload {
     /// The settings of a gang, which the planner needs as plain text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gang: Option<Gang>,
+    /// The project or the installation of an app.
+    #[serde(default, skip_serializing_if = "stead_workload::is_default")]
+    pub source: Source,
+    /// A rollback has left it, and a later revision has followed. It is no default target.
+    #[serde(default, skip_serializing_if = "stead_workload::is_default")]
+    pub is_rejected: bool,
 }
 
 pub type Networks = BTreeMap<String, BTreeSet<String>>;
@@ -57,7 +69,7 @@ pub fn deployment(revision: &Revision, mut tasks: BTreeMap<String, Task>) -> Opt
         services.insert(name, Definition { service, task });
     }
 
-    Some(Deployment { services, timeout_secs: Some(revision.timeout_secs) })
+    Some(Deployment { services, timeout_secs: Some(revision.timeout_secs), ..Deployment::default() })
 }
 
 /// A node's end of the overlay network.
@@ -83,6 +95,10 @@ stead_module::events! {
     /// Records a user's move in the history. The `planned` event after it has the destinations.
     "move-used" MoveUsed { key: String }
     "rolled" Rolled { key: String, revision: u32 }
+    /// `is_rejected` is false if the owner returns to the revision.
+    "revision-rejected" RevisionRejected { key: String, revision: u32, is_rejected: bool }
+    /// Gives a service of an earlier revision the sign-in of a later one.
+    "sign-in-carried" SignInCarried { key: String, revision: u32, service: String, routes: Vec<Route>, ports: Vec<Port> }
     "scaled" Scaled { key: String, service: String, replicas: u32 }
     "planned" Planned { key: String, change: Change }
     /// Precedes the event that scales the service to zero.
@@ -92,6 +108,8 @@ stead_module::events! {
     "restore-requested" RestoreRequested { key: String, snapshot: DataSnapshot, replaced: u32 }
     "restored" Restored { key: String, saved: DataSnapshot }
     "volume-used" VolumeUsed { key: String, volume: String }
+    /// A client of the managed database `key`: an app, or else one that connects through a node's port.
+    "database-used" DatabaseUsed { key: String, app: Option<String> }
     "removing" Removing { key: String }
     "deleted" Deleted { key: String }
     "peers-changed" PeersChanged { peers: Vec<Peer> }
@@ -123,6 +141,19 @@ fn change(
     store(tables, key, &workload, data)
 }
 
+/// Changes the payload of a revision, unless the same append has pruned it.
+pub fn change_payload(
+    tables: &mut Writer<'_, '_>,
+    key: &str,
+    revision: u32,
+    change: impl FnOnce(&mut Payload),
+) -> Result<(), StateError> {
+    let row = payload_key(key, revision);
+    let Some(mut payload) = tables.get(&PAYLOADS, &row)? else { return Ok(()) };
+    change(&mut payload);
+    tables.put(&PAYLOADS, &row, &payload)
+}
+
 /// The key of [`AppData::stopped`].
 pub fn stopped_key(revision: u32, service: &str) -> String {
     format!("{revision}/{service}")
@@ -143,6 +174,8 @@ fn prune(tables: &mut Writer<'_, '_>, key: &str, kept: &[Revision]) -> Result<()
 pub struct Trashed {
     pub workload: Workload,
     payloads: Vec<(u32, Payload)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    hold: Option<Hold>,
 }
 
 impl trash::Contents for Trashed {
@@ -155,7 +188,7 @@ impl trash::Contents for Trashed {
             payloads
                 .extend(tables.get(&PAYLOADS, format!("{key}@{number}"))?.map(|payload| (*number, payload)));
         }
-        Ok(Self { workload, payloads })
+        Ok(Self { workload, payloads, hold: tables.get(&HOLDS, &key)? })
     }
 
     /// A workload keeps its name, which its tasks and volumes contain.
@@ -169,6 +202,9 @@ impl trash::Contents for Trashed {
         let mut workload = Workload { id, network, instances: Vec::new(), ..self.workload };
         workload.roll_to(workload.status.current);
         let key = key(workload.kind, &workload.name);
+        if let Some(hold) = &self.hold {
+            tables.put(&HOLDS, &key, hold)?;
+        }
         for (number, payload) in &self.payloads {
             tables.put(&PAYLOADS, format!("{key}@{number}"), payload)?;
         }
@@ -197,6 +233,21 @@ pub fn schema() -> Schema {
         .on::<OptionsUsed>(|_, _| Ok(()))
         .on::<MoveUsed>(|_, _| Ok(()))
         .on::<SourceRecorded>(|tables, event| tables.put(&SOURCES, &event.data.key, &event.data))
+        .on(sources::fold)
+        .on::<RevisionRejected>(|tables, event| {
+            let RevisionRejected { key, revision, is_rejected } = event.data;
+            change_payload(tables, &key, revision, |payload| payload.is_rejected = is_rejected)
+        })
+        .on::<SignInCarried>(|tables, event| {
+            let SignInCarried { key, revision, service, routes, ports } = event.data;
+            change(tables, &key, |workload, _| {
+                let target = workload.revisions.iter_mut().find(|one| one.number == revision);
+                if let Some(service) = target.and_then(|one| one.services.get_mut(&service)) {
+                    service.routes = routes;
+                    service.ports = ports;
+                }
+            })
+        })
         .on(crate::auto_update::fold)
         // Existing logs may have this event.
         .on::<stead_module::jobs::CalendarSet>(|_, _| Ok(()))
@@ -242,11 +293,18 @@ pub fn schema() -> Schema {
         .on::<VolumeUsed>(|tables, event| {
             tables.put(&USED_VOLUMES, used_volume_key(&event.data.key, &event.data.volume), &true)
         })
+        .on::<DatabaseUsed>(|tables, event| {
+            change(tables, &event.data.key, |_, data| {
+                data.has_outside_clients |= event.data.app.is_none();
+                data.client_apps.extend(event.data.app);
+            })
+        })
         .on::<Removing>(|tables, event| {
             change(tables, &event.data.key, |workload, _| workload.status.phase = Phase::Removing)
         })
         .on::<Deleted>(|tables, event| {
-            if tables.get(&WORKLOADS, &event.data.key)?.is_some() {
+            if let Some(workload) = tables.get(&WORKLOADS, &event.data.key)? {
+                sources::keep(tables, &event.data.key, workload.status.current)?;
                 change(tables, &event.data.key, |workload, data| data.uninstall(workload))?;
             }
             prune(tables, &event.data.key, &[])?;
@@ -255,6 +313,7 @@ pub fn schema() -> Schema {
                 tables.remove(&USED_VOLUMES, row)?;
             }
             tables.remove(&crate::auto_update::RUNS, &event.data.key)?;
+            tables.remove(&HOLDS, &event.data.key)?;
             tables.remove(&WORKLOADS, event.data.key)
         })
         .on::<PeersChanged>(|tables, event| tables.put(&PEERS, SUBJECT, &event.data.peers))

@@ -1,7 +1,9 @@
 //! Accepts a new revision: checks it, resolves its images and secrets, and commits it.
 
+use crate::hold::HoldRequest;
 use crate::image_origins::ImageOrigins;
 use crate::service::{SEAL, Scheduler, Snapshot, check_access, check_not_removing, require_administrator};
+use crate::sources::{Source, SourceChange};
 use crate::state::{Deployed, Payload, Planned, Rolled, SUBJECT, key};
 use crate::{NO_NODE, homes, image_volumes, invalid, managed, rollback};
 use futures::future::BoxFuture;
@@ -39,6 +41,14 @@ pub struct Submission {
     pub summary: Option<String>,
     /// Only check it, and fetch its images.
     pub dry_run: bool,
+    /// Keeps the images that the deployment already has, and contacts no registry.
+    pub keeps_images: bool,
+    /// The source of an app.
+    pub source: SourceChange,
+    /// The revision that must still be current.
+    pub replaces: Option<u32>,
+    /// Accept it even if an app's data would lose its mount.
+    pub allow_unmounted: bool,
 }
 
 /// Refuses a deployment with a service that would fit on no node, even if the nodes were idle.
@@ -135,6 +145,10 @@ pub struct Extras<'a> {
     pub replaces: Option<u32>,
     /// The revision that must still be current, with the same replicas.
     pub based_on: Option<&'a Revision>,
+    /// The source of an app. By default, it keeps the current one.
+    pub source: Option<&'a SourceChange>,
+    /// For an app from a backup, whether it was held.
+    pub was_held: Option<bool>,
 }
 
 /// The revision of a deployment whose hashes are filled in.
@@ -242,7 +256,7 @@ impl Scheduler {
         deployment.services.values_mut().zip(hashes).for_each(|(one, hash)| one.service.hash = hash);
     }
 
-    /// Adds volumes for the `VOLUME`s of an app's images. Replicas would have to share a node, so they get none.
+    /// Adds volumes for the `VOLUME`s of an app's images. Each replica has its own directory in them.
     pub(crate) async fn add_image_volumes(
         &self,
         caller: &Caller,
@@ -256,11 +270,7 @@ impl Scheduler {
             let old = running.and_then(|services| services.get(name));
             // An earlier release left this data in the container, which an unchanged service must keep.
             let is_unchanged = old.is_some_and(|old| old.hash == one.service.hash);
-            let has_any = old.is_some_and(|old| {
-                old.volumes.iter().any(|volume| stead_workload::VolumeOrigin::Image.matches(app, volume))
-            });
-            let with_volumes = one.service.replicas <= 1 || has_any;
-            if is_unchanged || !(with_volumes || one.task.read_only) {
+            if is_unchanged {
                 continue;
             }
             let mut paths = BTreeSet::new();
@@ -269,7 +279,7 @@ impl Scheduler {
                 let found = images.inspect(caller, &reference, &[architecture.clone()].into()).await?;
                 paths.extend(found.into_values().flat_map(|summary| summary.volumes));
             }
-            image_volumes::add(app, name, one, paths, with_volumes);
+            image_volumes::add(app, name, one, paths);
         }
         deployment.normalize().map_err(invalid)?;
         self.hash(deployment);
@@ -296,11 +306,23 @@ impl Scheduler {
     ) -> BoxFuture<'a, Result<bool, Failure>> {
         Box::pin(async move {
             let (creations, _contents) = self.take_imports(caller, &submission.name, imports).await?;
-            let Submission { kind, name, mut deployment, queue, summary, dry_run } = submission;
+            let Submission {
+                kind,
+                name,
+                mut deployment,
+                queue,
+                summary,
+                dry_run,
+                source,
+                replaces,
+                allow_unmounted,
+                keeps_images,
+            } = submission;
             let own = caller.undelegated();
 
             deployment.clear_leases();
             managed::refuse(&name)?;
+            source.check(caller)?;
             check_name(&name).and(deployment.normalize()).map_err(invalid)?;
             if deployment.services.values().any(|one| {
                 (kind.is_batch() && one.task.restart == Restart::Always)
@@ -308,6 +330,7 @@ impl Scheduler {
             }) {
                 return Err(invalid("a job cannot always restart, and only a virtual machine has `machine`"));
             }
+            crate::bypass::check(&deployment)?;
             if kind != Kind::Job && deployment.gang().is_some() {
                 return Err(invalid("only a job can be a gang"));
             }
@@ -327,11 +350,14 @@ impl Scheduler {
                 failure
             })?;
             check_gang_fit(&deployment, &nodes)?;
-            if kind.module() == "apps" {
+            if kind.module() == "apps" && !keeps_images {
                 let origins = self.image_origins(kind, &name).await?;
                 self.resolve_images(&own, &mut deployment, kind, &nodes, &origins).await?;
             }
             self.complete(&own, &mut deployment).await?;
+            if kind == Kind::App && !allow_unmounted {
+                self.check_mounts(caller, &name, &deployment).await?;
+            }
             self.hash(&mut deployment);
             if kind == Kind::App {
                 self.add_image_volumes(&own, &name, &mut deployment).await?;
@@ -347,6 +373,8 @@ impl Scheduler {
                 let homes = self.choose_homes(&snapshot, &name, &deployment, &nodes);
                 let extras = Extras {
                     preceding: &creations,
+                    source: Some(&source),
+                    replaces,
                     homes: Some(&homes).filter(|homes| !homes.is_empty()),
                     ..Extras::default()
                 };
@@ -363,10 +391,11 @@ impl Scheduler {
         name: &str,
         revision: Revision,
         deployment: Deployment,
-        Extras { preceding, homes, replaces, based_on }: Extras<'_>,
+        Extras { preceding, homes, replaces, was_held, based_on, source }: Extras<'_>,
     ) -> Result<(), Failure> {
         let context = self.host.context();
         let gang = deployment.gang().cloned();
+        let hold = HoldRequest::new(&deployment, was_held);
         let networks = deployment.options().map(|(name, options)| {
             let own = options.app_networks.iter().map(|network| format!("/{network}"));
             let database = options.postgres.as_deref().map(database_app);
@@ -404,6 +433,8 @@ impl Scheduler {
                         networks: networks.clone(),
                         exposed: exposed.clone(),
                         gang: gang.clone(),
+                        source: Source::default(),
+                        is_rejected: false,
                     };
                     transaction.append(
                         SUBJECT,
@@ -417,6 +448,17 @@ impl Scheduler {
                     )?;
                 }
             }
+            if kind == Kind::App {
+                let app = snapshot.find(kind, name).ok();
+                let last = app.and_then(|app| app.revisions.last()).map_or(0, |last| last.number);
+                let number = same_revision(&snapshot, kind, name, &revision).unwrap_or(last + 1);
+                let source = source.unwrap_or(&SourceChange::Unchanged);
+                self.stage_source(&mut transaction, caller, &snapshot, name, number, source).await?;
+                if let Some(app) = app {
+                    self.stage_rejections(&mut transaction, app, number)?;
+                    self.protect_stable_revision(&mut transaction, &snapshot, app, &revision)?;
+                }
+            }
             if let Some(homes) = homes.filter(|_| kind == Kind::App) {
                 let mut workload = snapshot.find(kind, name).cloned().unwrap_or_default();
                 match same_revision(&snapshot, kind, name, &revision) {
@@ -427,6 +469,7 @@ impl Scheduler {
                 let change = Change { status: workload.status, ..Change::default() };
                 transaction.append(SUBJECT, &Planned { key: key(kind, name), change })?;
             }
+            self.append_hold(&snapshot, (kind, name), &revision, &hold, &mut transaction)?;
             match transaction.commit().await {
                 // The preceding events may be the cause, which another attempt would not fix.
                 Err(StateError::Conflict) if self.current().await?.revision != snapshot.revision => {}

@@ -74,6 +74,9 @@ pub struct Options {
     /// Use PKCE instead of a secret, for a mobile or browser application
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     public: Option<bool>,
+    /// Admit nobody, but keep the secret and the groups
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    disabled: Option<bool>,
 }
 
 impl Options {
@@ -89,6 +92,8 @@ impl Options {
             origin: one(self.origin, old.origin),
             groups: list(self.group, old.groups.into_iter().collect()).into_iter().collect(),
             public: self.public.unwrap_or(old.public),
+            disabled: self.disabled.unwrap_or(old.disabled),
+            applied: old.applied,
         }
     }
 }
@@ -139,7 +144,9 @@ fn print_list(global: &Global, list: OidcClientList) {
     let mut table = Table::new(&["Client id", "Groups", "Addresses"].map(|name| (name, Align::Left)))
         .or("No applications.");
     for OidcClient { client_id, config, .. } in list.clients {
-        let groups = if config.groups.is_empty() {
+        let groups = if config.disabled {
+            "nobody (disabled)".into()
+        } else if config.groups.is_empty() {
             "all users".into()
         } else {
             Vec::from_iter(config.groups).join(", ")

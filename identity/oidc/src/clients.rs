@@ -48,6 +48,12 @@ pub struct Config {
     pub groups: BTreeSet<String>,
     /// Whether it has no secret, like a mobile or browser application. It must then use PKCE.
     pub public: bool,
+    /// Whether it admits nobody. It keeps its secret and its groups, so that its app can be rolled back.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub disabled: bool,
+    /// A digest of the settings that an app's revision has last applied. Later edits stay until those change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub applied: Option<String>,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -86,7 +92,8 @@ impl Client {
     }
 
     pub fn admits(&self, account: &Account) -> bool {
-        account.tenant == self.tenant
+        !self.config.disabled
+            && account.tenant == self.tenant
             && (self.config.groups.is_empty() || !self.config.groups.is_disjoint(&account.groups))
     }
 }

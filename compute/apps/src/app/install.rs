@@ -14,7 +14,8 @@ use stead_cli::client::{self, Url};
 use stead_cli::{Global, output};
 use stead_compose::{Application, NO_ENGINE_SOCKET, is_engine_socket};
 use stead_module::{Failure, codes, failure};
-use stead_scheduler::api::WorkloadInfo;
+use stead_scheduler::SourceChange;
+use stead_scheduler::api::{SubmitBody, WorkloadInfo};
 use stead_scheduler::app_api::Assessment;
 use stead_scheduler::cli::Remote;
 use stead_workload::Comparison;
@@ -22,7 +23,7 @@ use stead_workload::{Build, Kind, Mount, MountKind, VolumeOrigin, immovable};
 
 #[derive(Args)]
 pub struct Install {
-    /// A directory with a Compose file, or the name of an app in the catalogue
+    /// A directory with a Compose file, or a template of the catalogue, as NAME or REPOSITORY/NAME
     #[arg(value_name = "DIR|NAME", default_value = ".")]
     source: String,
     #[command(flatten)]
@@ -37,7 +38,7 @@ pub struct Install {
     /// Accept mounts and variables that differ from those of `app import`
     #[arg(long)]
     accept_changes: bool,
-    /// Do not ask for confirmation
+    /// Do not ask, and continue even if data would lose its mount
     #[arg(short, long)]
     yes: bool,
     /// Do not wait for the rollout
@@ -55,7 +56,7 @@ pub struct Up {
     /// Also build the services that name an image
     #[arg(long)]
     build: bool,
-    /// Do not ask for confirmation
+    /// Do not ask, and continue even if data would lose its mount
     #[arg(short, long)]
     yes: bool,
     /// Do not wait for the rollout
@@ -68,7 +69,7 @@ pub struct Up {
 
 /// The result of `install --dry-run`.
 #[derive(Default, Serialize)]
-struct Preview {
+pub struct Preview {
     name: String,
     accepted: bool,
     fails_over: bool,
@@ -77,6 +78,9 @@ struct Preview {
     warnings: Vec<String>,
     imports: Vec<Import>,
     builds: Vec<String>,
+    /// The privileges that a repository's template needs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub privileges: Option<Vec<String>>,
     /// The nodes that run apps. Null if no cluster was reachable, so that only the files were checked.
     nodes: Option<usize>,
     #[serde(flatten)]
@@ -84,12 +88,19 @@ struct Preview {
 }
 
 impl Preview {
-    fn print(self, global: &Global) -> u8 {
+    pub fn refused(name: &str, failure: Failure) -> Self {
+        Self { name: name.to_owned(), reasons: vec![failure.message], ..Self::default() }
+    }
+
+    pub fn print(self, global: &Global) -> u8 {
         let code = if self.accepted { failure::OK } else { failure::FAILED };
         output::report(global, self, |preview| {
             let _ = warn(&preview.warnings, false);
             review::warnings(&preview.comparison).iter().for_each(output::line);
             preview.imports.iter().for_each(output::line);
+            for privilege in preview.privileges.iter().flatten() {
+                output::line(format_args!("needs a privilege: {privilege}"));
+            }
             for file in &preview.comparison.changed_files {
                 output::line(format_args!("changed in the project: {file}"));
             }
@@ -182,9 +193,10 @@ async fn put<T: serde::de::DeserializeOwned>(
     remote: &Remote<'_>,
     url: Url,
     application: &Application,
+    source: &SourceChange,
 ) -> Result<T, Failure> {
-    client::read(remote.client.send(client::json_request(Method::PUT, url, &application.deployment)?).await?)
-        .await
+    let body = SubmitBody { deployment: application.deployment.clone(), source: source.clone() };
+    client::read(remote.client.send(client::json_request(Method::PUT, url, &body)?).await?).await
 }
 
 /// Builds an app's images, submits it, and waits for its rollout. Its relative mounts stay host paths.
@@ -192,6 +204,7 @@ async fn put<T: serde::de::DeserializeOwned>(
 pub async fn up(
     global: &Global,
     mut application: Application,
+    allow_unmounted: bool,
     log: &(dyn Fn(&str) + Sync),
 ) -> Result<(), Failure> {
     let remote = Remote::connect(global, Kind::App).await?;
@@ -201,7 +214,9 @@ pub async fn up(
     for warning in review::warnings(&comparison) {
         log(&format!("warning: {warning}"));
     }
-    remote.finish(put(&remote, remote.url(&application.name), &application).await?, false).await
+    let consent = if allow_unmounted { Consent::Proceed } else { Consent::Withhold };
+    let url = consent.sign(remote.url(&application.name), &comparison);
+    remote.finish(put(&remote, url, &application, &SourceChange::Services).await?, false).await
 }
 
 /// Replaces the project's mounts, and asks the cluster about the result.
@@ -246,10 +261,19 @@ async fn plan(
 /// Prints whether an app would be accepted, and whether it can fail over.
 pub async fn preview(
     global: &Global,
-    mut application: Application,
+    application: Application,
     project: Option<(&Path, &Selection)>,
     strict: bool,
 ) -> Result<u8, Failure> {
+    Ok(examine(global, application, project, strict).await?.print(global))
+}
+
+pub async fn examine(
+    global: &Global,
+    mut application: Application,
+    project: Option<(&Path, &Selection)>,
+    strict: bool,
+) -> Result<Preview, Failure> {
     let remote = match Remote::connect(global, Kind::App).await {
         Err(_) if global.server.is_none() && global.context.is_none() => None,
         remote => Some(remote?),
@@ -272,7 +296,7 @@ pub async fn preview(
             preview.fails_over = preview.reasons.is_empty();
         }
     }
-    Ok(preview.print(global))
+    Ok(preview)
 }
 
 /// Builds an app's images, imports its files, and submits it.
@@ -282,6 +306,7 @@ pub async fn submit(
     project: Option<(&Path, &Selection)>,
     strict: bool,
     consent: Consent,
+    source: &SourceChange,
 ) -> Result<(WorkloadInfo, Comparison), Failure> {
     let (imports, assessment) = plan(Some(remote), &mut application, project).await?;
     let warn = |warnings: &[String]| {
@@ -294,16 +319,17 @@ pub async fn submit(
     build(remote.global, &mut application, &|line| remote.note(line)).await?;
     // Only the built images show their volumes.
     let comparison = review::confirm(remote, &name, &application.deployment, consent).await?;
+    let url = consent.sign(remote.url(&name), &comparison);
     let mut uploaded = Vec::new();
     // A missing image or secret should not cost a long upload.
     if imports.iter().any(Import::needs_upload) {
-        put::<Value>(remote, remote.url(&name).with("dry_run", "true"), &application).await?;
+        put::<Value>(remote, url.clone().with("dry_run", "true"), &application, source).await?;
     }
     for import in &imports {
         remote.note(import);
         uploaded.extend(import.upload(remote, &name).await?);
     }
-    let info = put(remote, remote.url(&name).with("imports", &uploaded.join(",")), &application).await?;
+    let info = put(remote, url.with("imports", &uploaded.join(",")), &application, source).await?;
     let is_unused = |volume: &&String| {
         VolumeOrigin::Copy.matches(&name, volume)
             && !assessment.retained.contains(*volume)
@@ -346,7 +372,7 @@ impl Install {
         if self.choices.select_template(&self.source, &self.options)? {
             if self.options.selects_variables() || !self.selection.is_empty() {
                 return Err(Failure::usage(
-                    "--env-file, --profile, --import and --keep apply only to a directory",
+                    "--project-directory, --env-file, --profile, --import and --keep apply only to a directory",
                 )
                 .next("use --set"));
             }
@@ -375,9 +401,7 @@ impl Install {
         let (application, directory, source) = match self.load(remote.as_ref().ok(), &base).await {
             Err(failure) if self.dry_run => {
                 let name = self.options.name.unwrap_or_default();
-                return Ok(
-                    Preview { name, reasons: vec![failure.message], ..Preview::default() }.print(global)
-                );
+                return Ok(Preview::refused(&name, failure).print(global));
             }
             loaded => loaded?,
         };
@@ -394,8 +418,9 @@ impl Install {
             return preview(global, application, project, strict).await;
         }
         let remote = remote?;
-        let (info, comparison) = submit(&remote, application, project, strict, Consent::of(self.yes)).await?;
-        source::store(&remote, &info.name, &source).await;
+        let source = source.to_change()?;
+        let (info, comparison) =
+            submit(&remote, application, project, strict, Consent::of(self.yes), &source).await?;
         review::finish(&remote, info, self.detach, &comparison).await?;
         Ok(failure::OK)
     }
@@ -445,9 +470,15 @@ impl Up {
         let yes = self.yes || self.dry_run;
         source.admit(&remote, None, &application, &self.options, yes, false).await?;
         self.check(&remote, &application, &directory).await?;
+        let source = source.to_change()?;
         if self.dry_run {
-            let mut plan: Value =
-                put(&remote, remote.url(&name).with("dry_run", "true"), &application).await?;
+            let mut plan: Value = put(
+                &remote,
+                remote.url(&name).with("dry_run", "true").with("allow_unmounted", "true"),
+                &application,
+                &source,
+            )
+            .await?;
             let builds = Vec::from_iter(application.builds.into_keys());
             let found = review::preview(&remote, &name, &application.deployment, &builds).await;
             warn(&review::warnings(&found), false)?;
@@ -471,8 +502,8 @@ impl Up {
         for path in writable.filter(|path| path.starts_with(&directory) && !path.exists()) {
             std::fs::create_dir_all(path).map_err(|error| Failure::io(path.display(), &error))?;
         }
-        let info = put(&remote, remote.url(&name), &application).await?;
-        source::store(&remote, &name, &source).await;
+        let info = put(&remote, Consent::of(self.yes).sign(remote.url(&name), &found), &application, &source)
+            .await?;
         review::finish(&remote, info, self.detach, &found).await
     }
 }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use stead_compose::Application;
 use stead_module::{Failure, codes};
+use stead_scheduler::SourceChange;
 use stead_scheduler::cli::Remote;
 
 #[derive(Default, Serialize, Deserialize)]
@@ -69,6 +70,7 @@ pub fn describe(
         ("file", files.file.iter().filter_map(file).collect()),
         ("env-file", env_files.collect()),
         ("profile", files.profile.clone()),
+        ("project-directory", files.project_directory.iter().map(|_| ".".to_owned()).collect()),
         ("import", selection.import.iter().filter_map(mounted).collect()),
         ("keep", selection.keep.iter().filter_map(mounted).collect()),
     ];
@@ -94,13 +96,6 @@ pub async fn show(remote: &Remote<'_>, app: &str) -> Result<(), Failure> {
         stead_cli::output::line(format_args!("project: {path:?}"));
     }
     Ok(())
-}
-
-/// The app is already deployed, so a failure is only a warning.
-pub async fn store(remote: &Remote<'_>, app: &str, source: &Source) {
-    if let Err(Failure { message, .. }) = remote.client.put(remote.url(app).segment("source"), source).await {
-        remote.note(format_args!("warning: cannot store the app's source: {message}"));
-    }
 }
 
 /// Like [`load`], and adds the options of the app's last install that the command does not replace.
@@ -133,6 +128,11 @@ pub async fn load_remembered(
     let env_file = recall("env-file", files.env_file.is_empty(), "COMPOSE_ENV_FILES");
     let profile = recall("profile", files.profile.is_empty(), "COMPOSE_PROFILES");
     if !(file.is_empty() && env_file.is_empty() && profile.is_empty()) {
+        // The project's directory belongs to the remembered files, and not to a new `-f`.
+        let applies = !file.is_empty() && files.project_directory.is_none();
+        if let Some(path) = recall("project-directory", applies, "COMPOSE_FILE").pop() {
+            files.project_directory = Some(root.join(path));
+        }
         files.file.extend(file.iter().map(|path| root.join(path)));
         let env_files = env_file.iter().map(|path| root.join(path).display().to_string());
         files.env_file.extend(env_files);
@@ -153,6 +153,13 @@ pub async fn load_remembered(
 }
 
 impl Source {
+    /// The record that is committed with the revision.
+    pub fn to_change(&self) -> Result<SourceChange, Failure> {
+        let record = serde_json::to_value(self).and_then(serde_json::from_value);
+        let unusable = |error| Failure::usage(format!("cannot record the project: {error}"));
+        Ok(SourceChange::Project(record.map_err(unusable)?))
+    }
+
     fn is_same_project(&self, new: &Self) -> bool {
         let is_endpoint = |part: &String| !part.contains('=');
         let both_publish = self.parts.iter().any(is_endpoint) && new.parts.iter().any(is_endpoint);

@@ -1,9 +1,7 @@
-//! An installation's secrets. One of them records the template and the user's choices.
+//! An installation's secrets, and the record that lists them.
 
-use super::pasted::Pasted;
-use super::template::Variables;
+pub use super::record::Record;
 use http::Method;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use stead_cli::client::{Client, Url};
@@ -14,28 +12,20 @@ use stead_runtime::Rng;
 pub const ADMIN_PASSWORD: &str = "admin-password";
 /// The OIDC provider generates this one.
 pub const OIDC_SECRET: &str = "oidc-secret";
+/// Holds the record of a revision that has none of its own.
 const RECORD: &str = "catalogue";
-
-#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Record {
-    pub template: String,
-    pub host: String,
-    /// The settings that the user has chosen.
-    pub settings: Variables,
-    /// The names of the generated secrets.
-    pub secrets: BTreeSet<String>,
-    /// The source of an app that has no template in the catalogue.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub compose: Option<Pasted>,
-}
 
 pub struct Secrets<'a> {
     client: &'a Client,
     app: String,
     existing: BTreeSet<String>,
     created: Vec<String>,
+    /// The record of the current revision, or the last one of a removed app.
     pub record: Option<Record>,
+    /// That record is a secret, and not yet part of a revision.
+    pub is_separate: bool,
+    /// The current revision was made from something else.
+    pub is_replaced: bool,
 }
 
 pub fn full_name(app: &str, key: &str) -> String {
@@ -62,16 +52,41 @@ impl<'a> Secrets<'a> {
         let list: Value = client.get(url()).await?;
         let names = list["secrets"].as_array().into_iter().flatten();
         let existing = BTreeSet::from_iter(names.filter_map(|one| one["name"].as_str()).map(str::to_owned));
-        let (name, mut record) = (full_name(app, RECORD), None);
-        if existing.contains(&name) {
-            let secret: Value = client.get(url().segment(&name)).await?;
-            record =
-                Some(serde_json::from_str(secret["value"].as_str().unwrap_or_default()).map_err(|_| {
-                    Failure::new(codes::CONFLICT, format!("secret {name} is not a record of an install"))
-                        .next("choose another name with --name")
-                })?);
+        let current = super::record::fetch(client, app).await?;
+        let mut this = Self {
+            client,
+            app: app.into(),
+            existing,
+            created: Vec::new(),
+            record: None,
+            is_separate: current.installation.is_none(),
+            is_replaced: current.is_replaced,
+        };
+
+        let parsed = match current.installation {
+            Some(installation) => Some(serde_json::from_value::<Record>(installation.record)),
+            None => this.value(RECORD).await?.map(|text| serde_json::from_str(&text)),
+        };
+        // The parser's message could quote a variable.
+        this.record = parsed.transpose().map_err(|_| {
+            Failure::new(codes::CONFLICT, format!("cannot read the record of the installation of {app}"))
+                .next("choose another name with --name")
+        })?;
+
+        // A rollback may have carried the sign-in to this revision.
+        if let Some(record) = this.record.as_mut().filter(|_| current.requires_sign_in) {
+            record.settings.insert("SIGN_IN".into(), "on".into());
         }
-        Ok(Self { client, app: app.into(), existing, created: Vec::new(), record })
+        Ok(this)
+    }
+
+    /// The value of the secret `app.NAME.KEY`, if it exists.
+    pub async fn value(&self, key: &str) -> Result<Option<String>, Failure> {
+        if !self.has(key) {
+            return Ok(None);
+        }
+        let secret: Value = self.client.get(url().segment(&full_name(&self.app, key))).await?;
+        Ok(secret["value"].as_str().map(str::to_owned))
     }
 
     /// The record to start from. Fails unless the app's existing data belongs to this template and has its secrets.
@@ -113,15 +128,7 @@ impl<'a> Secrets<'a> {
         self.put(full_name(&self.app, key), value).await
     }
 
-    pub async fn store_record(&mut self, record: &Record) -> Result<(), Failure> {
-        if self.record.as_ref() != Some(record) {
-            self.store(RECORD, &json!(record).to_string()).await?;
-            self.record = Some(record.clone());
-        }
-        Ok(())
-    }
-
-    /// Creates the missing secrets of `wanted`, and records them without its choices, which have not worked yet.
+    /// Creates the missing secrets of `wanted`.
     pub async fn generate(&mut self, wanted: &Record) -> Result<(), Failure> {
         for name in &wanted.secrets - &self.existing {
             let length = if name.ends_with(ADMIN_PASSWORD) { 16 } else { 32 };
@@ -129,13 +136,7 @@ impl<'a> Secrets<'a> {
             let value = String::from_iter(bytes[..length].iter().map(|byte| format!("{byte:02x}")));
             self.put(name, &value).await?;
         }
-        let previous = self.record.clone().filter(|record| record.template == wanted.template);
-        let record = Record {
-            template: wanted.template.clone(),
-            secrets: wanted.secrets.clone(),
-            ..previous.unwrap_or_default()
-        };
-        self.store_record(&record).await
+        Ok(())
     }
 
     /// Deletes the secrets that this command has created.

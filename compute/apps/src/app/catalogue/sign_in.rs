@@ -1,19 +1,28 @@
-//! An installation's OIDC client. An existing client changes only after the rollout, so a failed update keeps it working.
+//! An installation's OIDC client. Its addresses are part of the revision, which an existing client [follows](super::follow).
 
 use super::cluster::Cluster;
+use super::follow::{self, url};
 use super::secrets::{OIDC_SECRET, Secrets};
 use super::template::{SignInMethod, Template, Variables, fill};
 use http::{Method, Uri};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs};
-use stead_cli::client::{self, Client, Url};
+use stead_cli::client::Client;
 use stead_compose::Application;
 use stead_module::{Failure, codes};
+use stead_scheduler::{SignInClient, client_id};
+
+/// The settings of a client that an install sets.
+const INSTALLED: [&str; 4] = ["redirect_uris", "origin", "groups", "applied"];
 
 pub struct SignIn<'a> {
     client: &'a Client,
+    app: String,
     id: String,
+    has_provider: bool,
+    /// The settings for the revision, if the template supports a sign-in.
+    pub addresses: Option<SignInClient>,
     issuer: String,
     /// An entry for the containers' `/etc/hosts`.
     issuer_address: Option<(String, Ipv4Addr)>,
@@ -26,8 +35,13 @@ pub struct SignIn<'a> {
     obstacle: Option<String>,
 }
 
-fn url() -> Url {
-    Url::new("/api/v1/oidc/clients")
+/// The settings of a revision whose sign-in is off. It has addresses, because a rollback can carry a sign-in to it.
+fn addresses(template: &Template, app: &str, app_url: &str) -> Option<SignInClient> {
+    template.sign_in.map(|method| SignInClient {
+        redirect_uris: template.callbacks.iter().map(|uri| fill(uri, app, app_url)).collect(),
+        origin: (method == SignInMethod::Forward).then(|| app_url.to_owned()),
+        disabled: true,
+    })
 }
 
 /// The address that containers need for the issuer's host name, if they cannot get it from DNS.
@@ -84,12 +98,14 @@ impl<'a> SignIn<'a> {
             true => client.get(url()).await?,
             false => Value::Null,
         };
-        let id = format!("app.{app}");
-        let own = list["clients"].as_array().into_iter().flatten().find(|own| own["client_id"] == id);
+        let id = client_id(app);
         let mut this = Self {
             client,
-            current: own.map(|own| own["config"].clone()),
+            current: follow::find(&list, &id),
+            app: app.into(),
             id,
+            has_provider: cluster.has_oidc,
+            addresses: addresses(template, app, app_url),
             issuer: list["issuer"].as_str().unwrap_or_default().into(),
             issuer_address: None,
             wanted: None,
@@ -112,12 +128,13 @@ impl<'a> SignIn<'a> {
             }
             Err(reason) => this.obstacle = Some(reason),
             Ok(address) => {
-                // Its other settings, such as the admitted groups, are the administrator's.
                 let mut wanted = this.current.clone().unwrap_or_else(|| json!({}));
-                wanted["redirect_uris"] =
-                    template.callbacks.iter().map(|uri| fill(uri, app, app_url)).collect();
-                wanted["origin"] = json!((!this.needs_secret).then_some(app_url));
-                (this.wanted, this.issuer_address) = (Some(wanted), address);
+                if let Some(addresses) = &mut this.addresses {
+                    addresses.disabled = false;
+                    follow::apply(&mut wanted, addresses);
+                }
+                this.wanted = Some(wanted);
+                this.issuer_address = address;
             }
         }
         Ok(this)
@@ -167,9 +184,15 @@ impl<'a> SignIn<'a> {
     }
 
     async fn send(&self, method: Method, config: &Value, new_secret: bool) -> Result<Value, Failure> {
-        let body = json!({ "config": config, "new_secret": new_secret });
-        client::read(self.client.send(client::json_request(method, url().segment(&self.id), &body)?).await?)
-            .await
+        follow::save(self.client, method, &self.id, config, new_secret).await
+    }
+
+    /// The client's settings before this install, for the earlier revisions at `app_url` that have no record.
+    pub fn previous_addresses(&self, template: &Template, app_url: &str) -> Option<SignInClient> {
+        match &self.current {
+            Some(config) => serde_json::from_value(config.clone()).ok(),
+            None => addresses(template, &self.app, app_url),
+        }
     }
 
     /// Makes the client and its secret exist.
@@ -178,6 +201,12 @@ impl<'a> SignIn<'a> {
             (None, Some(wanted)) => self.send(Method::POST, wanted, false).await?,
             (Some(current), Some(_)) if self.needs_secret && !secrets.has(OIDC_SECRET) => {
                 self.send(Method::PUT, current, true).await?
+            }
+            // The revision enables the client, which must then already have its new groups.
+            (Some(current), Some(wanted)) if current["disabled"] == true => {
+                let mut config = current.clone();
+                config["groups"] = wanted["groups"].clone();
+                self.send(Method::PUT, &config, false).await?
             }
             _ => return Ok(()),
         };
@@ -188,23 +217,31 @@ impl<'a> SignIn<'a> {
         }
     }
 
-    async fn remove(&self) -> Result<(), Failure> {
-        self.client.call(Method::DELETE, url().segment(&self.id)).await
-    }
-
-    /// Removes the client if this command has created it.
+    /// After a failed install, removes the client that it has created, unless the app's routes now need it.
     pub async fn undo(&self) -> Result<(), Failure> {
-        if self.is_created { self.remove().await } else { Ok(()) }
+        if self.is_created && !super::record::fetch(self.client, &self.app).await?.requires_sign_in {
+            return self.client.call(Method::DELETE, url().segment(&self.id)).await;
+        }
+        self.follow().await
     }
 
-    /// Updates or removes a client that existed before.
+    /// The node does this too, but only after the command may have ended.
+    async fn follow(&self) -> Result<(), Failure> {
+        match self.has_provider && self.addresses.is_some() {
+            true => follow::update_client(self.client, &self.app).await,
+            false => Ok(()),
+        }
+    }
+
+    /// Gives a client that existed before its new settings.
     pub async fn finish(&self) -> Result<(), Failure> {
         match (&self.current, &self.wanted) {
-            (Some(current), Some(wanted)) if current != wanted => {
+            (Some(current), Some(wanted))
+                if current["disabled"] == true || INSTALLED.iter().any(|key| current[key] != wanted[key]) =>
+            {
                 self.send(Method::PUT, wanted, false).await.map(drop)
             }
-            (Some(_), None) if self.obstacle.is_none() => self.remove().await,
-            _ => Ok(()),
+            _ => self.follow().await,
         }
     }
 }
