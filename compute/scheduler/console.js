@@ -4,14 +4,18 @@
 /** @typedef {import('../../operations/web/assets/js/kit.js').PageContext} PageContext */
 /** @typedef {{name: string, state: string | null, ready: boolean, exit: number | null, restarts: number, node_name: string, reason: string, message: string}} Instance */
 /** @typedef {{number: number, at: string, actor: string, summary: string}} Revision */
-/** @typedef {{name: string, phase: string, message: string, rollback: string | null, revision: number, replicas: Record<string, number>, endpoints: string[], instances: Instance[], revisions: Revision[], urls?: string[], gang?: {attempt: number, max_attempts: number}}} Workload */
-/** @typedef {{name: string, summary: string, sign_in: string | null, settings: Record<string, {default: string, help: string}>}} Template */
-/** @typedef {{template?: string | null, compose?: {text: string, env: string, web_port: string} | null, host?: string | null, settings: Values}} Installation */
-/** @typedef {{name: string, url: string | null, first_sign_in: string, admin_password_secret: string | null, notes: string[]}} Installed */
+/** @typedef {{name: string, held: boolean, phase: string, message: string, rollback: string | null, revision: number, replicas: Record<string, number>, endpoints: string[], instances: Instance[], revisions: Revision[], urls?: string[], rollback_to?: number, gang?: {attempt: number, max_attempts: number}}} Workload */
+/** @typedef {{name: string, summary: string, sign_in: string | null, settings: Record<string, {default: string, help: string, required: boolean}>, repository?: string, category?: string | null, tags?: string[], outdated?: boolean, privileges?: string[], problem?: string | null, documentation?: string | null, default_app_name?: string}} Template */
+/** @typedef {{name: string, url: string, fetched: string, templates: number, refused: number}} Repository */
+/** @typedef {{template?: string | null, compose?: {text: string, env: string, web_port: string} | null, host?: string | null, settings: Values, installed_template?: Template | null}} Installation */
+/** @typedef {{name: string, held: boolean, phase: string, endpoints: string[], url: string | null, first_sign_in: string, admin_password_secret: string | null, generated_secrets: string[], notes: string[]}} Installed */
 /** @typedef {Record<string, string>} Values */
 
 const POLL_MILLISECONDS = 2000;
-const UNMOUNT_REFUSAL = 'data would lose its mount';
+const UNMOUNT_REFUSAL = /^data (would|may) lose its mount/;
+const PRIVILEGES_REFUSAL = 'the template needs privileges on the node: ';
+const TILES_PER_PAGE = 60;
+const MAX_PORT_LINKS = 5;
 const MAX_CHARACTERS = 100_000;
 /** The node serves this from Debian's package. */
 /** For each page, its title and its lists: the API path, a heading, and the command that fills it if no form does. @type {Record<string, [string, string[][]]>} */
@@ -23,12 +27,26 @@ const PAGES = {
 /** The address and the label of the form that adds to a list. @type {Record<string, string[]>} */
 const ADD = { apps: ['/apps?install', 'Install an app'], vms: ['/vms?create', 'Create a machine'] };
 
-/** Repeats work until the user leaves the page. @param {AbortSignal} signal @param {() => Promise<unknown>} work */
-async function repeat(signal, work) {
+/**
+ * Repeats work until the user leaves the page. While it fails, a notice replaces `live`, which would be outdated.
+ * @param {PageContext} context @param {HTMLElement[]} live @param {() => Promise<unknown>} work
+ * @returns {Promise<HTMLElement>} The place of that notice.
+ */
+async function repeat({ signal, kit: { failed, h, put } }, live, work) {
   await work();
+  const notice = h('div', {});
+  let shown = '';
+  /** @param {Error} [why] */
+  const report = (why) => {
+    if (shown === (why?.message ?? '')) return;
+    shown = why?.message ?? '';
+    put(notice, why && failed(why));
+    for (const element of live) element.style.display = why ? 'none' : '';
+  };
   // The next poll recovers from an election or a restart.
-  const again = () => setTimeout(() => signal.aborted || work().catch(() => {}).then(again), POLL_MILLISECONDS);
+  const again = () => setTimeout(() => signal.aborted || work().then(() => report(), report).then(again), POLL_MILLISECONDS);
   again();
+  return notice;
 }
 
 /** Appends text without terminal control sequences. @param {HTMLElement} screen @param {string} text */
@@ -122,6 +140,38 @@ function procedureForm(context, fields, verb, work) {
 /** @param {PageContext} context @param {string} url @param {string} text */
 const openLink = ({ kit }, url, text) => kit.h('a', { class: 'button primary small', href: url, target: '_blank', rel: 'noopener' }, text);
 
+/** @param {PageContext} context @returns {Promise<boolean>} */
+async function hasIngress({ signal, kit: { get, path } }) {
+  /** @type {{items: {name: string, running: boolean}[]}} */
+  const modules = await get(path('modules'), signal);
+  return modules.items.some((one) => one.name === 'ingress' && one.running);
+}
+
+/** Links to an app's published ports, for a node that serves no host names. @param {PageContext} context @param {string[]} endpoints */
+function portLinks(context, endpoints) {
+  const ports = endpoints.flatMap((one) => /^(\d+)\/tcp$/.exec(one)?.[1] ?? []);
+  const hosts = endpoints.filter((one) => !/^\d+\/(tcp|udp)$/.test(one));
+  return [
+    ports.slice(0, MAX_PORT_LINKS).map((port) => openLink(context, `http://${location.hostname}:${port}/`, `Open port ${port}`)),
+    hosts.length > 0 && context.kit.h('span', { class: 'quiet' }, `The service ingress is off, so this node does not serve ${hosts.join(', ')}.`),
+  ];
+}
+
+/** The way into a held app, and its release. @param {PageContext} context @param {string} name */
+function holdCard(context, name) {
+  const { go, kit: { attempt, button, card, confirmButton, dialog, h, path, post } } = context;
+  const open = button('Open as administrator', () => attempt(async () => {
+    /** @type {{links: string[]}} */
+    const { links } = await post(path('apps', name, 'links'));
+    const buttons = links.map((link) => openLink(context, link, `Open ${new URL(link).hostname}`));
+    const note = links.length ? 'Each link admits any browser that opens it within ten minutes.' : 'It has no host name, and only the nodes can reach its published ports.';
+    dialog(`Open ${name}`, h('div', { class: 'stack' }, h('p', {}, note), h('div', { class: 'row' }, buttons)));
+  }));
+  const release = confirmButton('Release', name, 'Everyone can then reach it. If it has no administrator yet, its next visitor can become one.',
+    () => post(path('apps', name, 'release')).then(() => go(`/apps?kind=apps&name=${name}`)));
+  return card('Held', [open, release], h('p', {}, "Only Stead's administrators can reach this app. Open it, create its administrator, and then release it."));
+}
+
 /** @param {PageContext} context @param {string} secret */
 function passwordButton({ kit: { attempt, button, cidText, dialog, get, h, path } }, secret) {
   return button('Show first password', () => attempt(async () => {
@@ -130,12 +180,23 @@ function passwordButton({ kit: { attempt, button, cidText, dialog, get, h, path 
   }));
 }
 
+/** The user names, passwords and keys of an app from a repository. @param {PageContext} context @param {string[]} secrets */
+function generatedButton({ kit: { attempt, button, cidText, dialog, get, h, path, table } }, secrets) {
+  /** @param {string} secret */
+  const show = (secret) => attempt(async () => dialog(secret, cidText((await get(path('secrets', secret))).value, 'value')));
+  const rows = () => secrets.map((secret) => [secret.split('.').at(-1), button('Show', () => show(secret), secret)]);
+  const note = "The app's manual says which of them you sign in with.";
+  return secrets.length > 0 && button('Generated passwords', () => dialog('Generated passwords', h('div', { class: 'stack' }, h('p', { class: 'quiet' }, note), table(['Name', 'Value'], rows()))));
+}
+
 /** @param {PageContext} context @param {Installed} app */
-function installed(context, { name, url, first_sign_in: firstSignIn, admin_password_secret: secret, notes }) {
+async function installed(context, { name, held, phase, endpoints, url, first_sign_in: firstSignIn, admin_password_secret: secret, generated_secrets: generated, notes }) {
   const { card, h, withCode } = context.kit;
-  const links = h('div', { class: 'row' }, url && openLink(context, url, `Open ${name}`), secret && passwordButton(context, secret),
+  const open = await hasIngress(context) ? url && openLink(context, url, `Open ${name}`) : portLinks(context, endpoints);
+  const links = h('div', { class: 'row' }, !held && phase !== 'stopped' && open, secret && passwordButton(context, secret), generatedButton(context, generated),
     h('a', { class: 'button small', href: `/apps?kind=apps&name=${name}` }, 'Show details'));
-  return [h('h1', {}, `${name} is running`), card(url ?? 'It has no web address', null, firstSignIn && h('p', {}, firstSignIn), links),
+  return [h('h1', {}, phase === 'stopped' ? `${name} has stopped` : `${name} is ${phase}`), card(url ?? 'It has no web address', null, firstSignIn && h('p', {}, firstSignIn), links),
+    held && holdCard(context, name),
     notes.length > 0 && card('Notes', null, notes.map((note) => h('p', {}, withCode(note))))];
 }
 
@@ -152,35 +213,63 @@ async function signInFields({ signal, kit: { checkbox, choices, get, h, icon, pa
   /** @type {{client_id: string, config: {groups: string[]}}[]} */
   const clients = name && isOn('oidc') ? (await get(path('oidc', 'clients'), signal)).clients : [];
   const admitted = clients.find((client) => client.client_id === `app.${name}`)?.config.groups;
-  const isChecked = name ? current.settings.SIGN_IN === 'on' : Boolean(current.template) && isOn('oidc');
+  const isChecked = name ? current.settings.SIGN_IN === 'on' : Boolean(current.template) && !current.template?.includes('/') && isOn('oidc');
   const limits = h('div', { hidden: !isChecked }, choices('Only these groups (none means all users)', 'groups', groups.map((group) => group.name), admitted));
   const box = checkbox(label, 'sign_in', isChecked);
   box.addEventListener('change', () => { limits.hidden = !box.querySelector('input').checked; });
   return [box, limits, missing('oidc', 'users cannot sign in with Stead'), ingress];
 }
 
+/** Names a template's privileges, and asks for consent to exactly those. @param {PageContext} context @param {string[]} privileges */
+function privilegeFields({ kit: { checkbox, h, icon } }, privileges) {
+  const box = checkbox('Allow these privileges', 'privileges', false, JSON.stringify(privileges));
+  box.querySelector('input').required = true;
+  const text = h('div', {}, h('p', {}, 'This template needs privileges, which can give it control of a node:'), h('ul', {}, privileges.map((one) => h('li', {}, one))));
+  return privileges.length > 0 && [h('div', { class: 'note' }, icon('warn'), text), box];
+}
+
+/** The origin of a repository's template. @param {PageContext} context @param {Template} template @param {string} [updateLink] */
+function templateOrigin({ kit: { h } }, { repository, documentation, outdated }, updateLink) {
+  const manual = /^https?:\/\//i.test(documentation ?? '') && h('a', { href: documentation, target: '_blank', rel: 'noopener noreferrer' }, 'Manual');
+  const text = `From the repository ${repository}${outdated ? ', which marks it as outdated' : ''}. Stead has not tested it.`;
+  return h('p', { class: 'row' }, h('span', { class: 'quiet' }, text), manual, updateLink && h('a', { href: updateLink }, "Use the repository's current template"));
+}
+
+/** @param {PageContext} context @param {string} name @returns {Promise<Template>} */
+const loadTemplate = ({ signal, kit: { get, path } }, name) => get(path('app-templates', ...name.split('/')), signal);
+
 /** The form for a template or a Compose file. @param {PageContext} context @param {Installation} current @param {string} [name] The app to update. */
 async function installer(context, current, name = '') {
   const { root, signal, kit: { checkbox, chosen, field, get, h, path, put, textArea } } = context;
-  /** @type {[Template[], Workload[]]} */
-  const [templates, apps] = await Promise.all([get(path('app-templates'), signal), get(path('apps'), signal)]);
-  const template = templates.find((one) => one.name === current.template);
+  /** @type {Workload[]} */
+  const apps = await get(path('apps'), signal);
+  // An edit keeps the app's own copy of a repository's template, unless the user asks for the current one.
+  const kept = context.params.has('current') ? null : current.installed_template;
+  const template = kept ?? (current.template ? await loadTemplate(context, current.template) : undefined);
+  if (template?.problem) throw Object.assign(new Error(`${template.name} cannot be installed: ${template.problem}`), { next: 'choose another template' });
   if (!template && !current.compose) throw Object.assign(new Error('this app has no template and no pasted Compose file'), { next: 'update it with `stead app install`' });
   const keys = Object.keys(template?.settings ?? {}).filter((key) => key !== 'SIGN_IN');
-  const settings = template && keys.map((key) => field(key, `set-${key}`, { value: current.settings[key] ?? '', placeholder: template.settings[key].default, spellcheck: false }, template.settings[key].help));
+  const chosenValues = new Map(Object.entries(current.settings));
+  /** @param {boolean} required */
+  const settingFields = (required) => template && keys.filter((key) => Boolean(template.settings[key].required) === required).map((key) => field(key, `set-${key}`,
+    { value: chosenValues.get(key) ?? '', placeholder: template.settings[key].default, required, spellcheck: false }, template.settings[key].help));
+  const settings = settingFields(false);
   const source = current.compose && [
     textArea('Compose file', 'text', current.compose.text, 14),
     h('details', { open: Boolean(current.compose.env) }, h('summary', {}, 'Variables'), textArea('Content of .env', 'env', current.compose.env)),
     field('Web port', 'web_port', { value: current.compose.web_port, spellcheck: false }, 'The container port of its web pages, such as 8080 or web:8080. Leave it empty if the file publishes exactly one port.'),
   ];
-  const label = template ? template.sign_in && 'Sign in with Stead' : 'Require sign-in';
+  const label = template && !template.repository ? template.sign_in && 'Sign in with Stead' : 'Require sign-in';
   const consent = h('div', {});
+  const privileges = h('div', { class: 'stack spare' }, !kept && privilegeFields(context, template?.privileges ?? []));
   const fields = [
-    !name && field('Name', 'name', { value: template?.name ?? '', required: true, spellcheck: false }),
+    !name && field('Name', 'name', { value: template?.default_app_name ?? template?.name ?? '', required: true, spellcheck: false }),
     source,
     field('Host name', 'host', { value: current.host ?? '', spellcheck: false }, name ? '' : "Leave it empty for the app's name below the cluster's name."),
+    settingFields(true),
     await signInFields(context, label ?? '', current, name),
     settings && h('details', { open: Boolean(name) }, h('summary', {}, 'Settings'), h('div', { class: 'stack' }, settings)),
+    privileges,
     consent,
   ];
   const form = procedureForm(context, fields, name ? 'Update' : 'Install', async (values, element, run) => {
@@ -190,30 +279,84 @@ async function installer(context, current, name = '') {
       compose: template ? null : { text: values.text, env: values.env, web_port: values.web_port.trim() },
       host: values.host.trim(),
       settings: { ...Object.fromEntries(keys.map((key) => [key, values[`set-${key}`].trim()])), ...(label && { SIGN_IN: values.sign_in ? 'on' : 'off' }) },
+      keep_template: Boolean(kept),
+      privileges: JSON.parse(values.privileges ?? '[]'),
       groups: values.sign_in ? chosen(element, 'groups') : null,
-      keep_mounts: !values.unmount,
+      allow_unmounted: Boolean(values.unmount),
     };
     /** @param {Error} why */
     const offerConsent = (why) => {
-      if (why.message === UNMOUNT_REFUSAL) put(consent, checkbox('Continue without the data named below. It is not deleted.', 'unmount'));
+      if (UNMOUNT_REFUSAL.test(why.message)) put(consent, checkbox('Continue without the data named below. It is not deleted.', 'unmount'));
+      // A setting can add privileges.
+      if (why.message.startsWith(PRIVILEGES_REFUSAL)) put(privileges, privilegeFields(context, why.message.slice(PRIVILEGES_REFUSAL.length).split('; ')));
       throw why;
     };
     return installed(context, await run(path('apps', name || values.name, 'installation'), body).catch(offerConsent));
   });
   // The consent covers only the changes that the node has compared.
   form.addEventListener('input', (/** @type {Event} */ event) => event.composedPath().includes(consent) || put(consent));
-  put(root, h('h1', {}, name ? `Update ${name}` : `Install ${template?.name ?? 'a Compose file'}`), template && h('p', { class: 'quiet' }, template.summary), form);
+  put(root, h('h1', {}, name ? `Update ${name}` : `Install ${template?.name ?? 'a Compose file'}`), template && h('p', { class: 'quiet' }, template.summary),
+    template?.repository && templateOrigin(context, template, kept ? `/apps?edit=${name}&current` : ''), form);
+}
+
+/** @param {PageContext} context @param {Repository[]} repositories @param {() => Promise<unknown>} reload */
+function repositoriesCard({ kit: { ago, ask, attempt, button, card, confirmButton, field, form, h, path, post, remove, table } }, repositories, reload) {
+  const add = button('Add a repository', () => form('Add a repository', [
+    field('URL', 'url', { type: 'url', required: true, spellcheck: false }, "A file in the format of Coolify's service templates. Add only a repository that you trust."),
+    field('Name', 'name', { required: true, spellcheck: false }, "The prefix of its templates' names."),
+  ], 'Add', (/** @type {Values} */ { name, url }) => ask('PUT', path('app-repositories', name), /** @type {object} */ ({ body: { url } })).then(reload)));
+  const rows = repositories.map(({ name, url, fetched, templates, refused }) => [name, url, `${templates - refused} of ${templates}`, ago(fetched), h('div', { class: 'row' },
+    button('Update', () => attempt(() => post(path('app-repositories', name, 'update')).then(reload), `Updated ${name}`), name),
+    confirmButton('Remove', name, 'Its templates leave the catalogue. Installed apps keep running.', () => remove(path('app-repositories', name)).then(reload)))]);
+  const none = h('p', { class: 'quiet' }, 'A repository adds more apps to this catalogue.');
+  return card('Repositories', add, rows.length ? table(['Name', 'URL', 'Usable templates', 'Fetched', 'Actions'], rows) : none);
 }
 
 /** @param {PageContext} context */
-async function catalogue({ root, signal, kit: { get, h, icon, path, put } }) {
+async function catalogue(context) {
+  const { root, signal, kit: { button, field, get, h, icon, path, put } } = context;
+  const tiles = h('div', { class: 'tiles catalogue' });
+  const footer = h('div', { class: 'row' });
+  const repositories = h('div', {});
   /** @type {Template[]} */
-  const templates = await get(path('app-templates'), signal);
-  /** @type {(href: string, mark: unknown, title: string, text: string) => Node} */
-  const tile = (href, mark, title, text) => h('a', { class: 'tile app', href }, h('span', { class: 'initial', 'aria-hidden': 'true' }, mark), h('strong', {}, title), h('span', { class: 'quiet' }, text));
-  put(root, h('h1', {}, 'Install an app'), h('div', { class: 'tiles catalogue' },
-    tile('/apps?paste', icon('plus'), 'Paste a Compose file', 'Any app that runs in containers'),
-    templates.map(({ name, summary }) => tile(`/apps?install=${name}`, name[0], name, summary))));
+  let templates = [];
+  let search = '';
+
+  /** @type {(href: string | null, mark: unknown, title: string, text: string, warning?: string) => Node} */
+  const tile = (href, mark, title, text, warning) => h(href ? 'a' : 'div', { class: 'tile app', href }, h('span', { class: 'initial', 'aria-hidden': 'true' }, mark),
+    h('strong', {}, title), h('span', { class: 'quiet' }, text), warning && h('span', { class: 'bad' }, warning));
+  /** @param {Template} template */
+  const templateTile = ({ name, summary, problem, privileges = [] }) => {
+    const mark = name[name.indexOf('/') + 1];
+    if (problem) return tile(null, mark, name, summary, `Cannot be installed: ${problem}`);
+    return tile(`/apps?install=${encodeURIComponent(name)}`, mark, name, summary, privileges.length ? 'Needs privileges' : '');
+  };
+
+  /** @param {number} limit */
+  const show = (limit) => {
+    const words = search.toLowerCase().split(/\s+/);
+    const found = templates.filter(({ name, summary, category, tags = [] }) => {
+      const text = [name, summary, category, ...tags].join(' ').toLowerCase();
+      return words.every((word) => text.includes(word));
+    });
+    put(tiles, !search && tile('/apps?paste', icon('plus'), 'Paste a Compose file', 'Any app that runs in containers'), found.slice(0, limit).map(templateTile));
+    put(footer, h('span', { class: 'quiet' }, found.length ? `Showing ${Math.min(limit, found.length)} of ${found.length}` : 'No app matches.'),
+      found.length > limit && button('Show more', () => show(limit + TILES_PER_PAGE)));
+  };
+  const reload = async () => {
+    const [list, sources] = await Promise.all([get(path('app-templates'), signal), get(path('app-repositories'), signal)]);
+    templates = list;
+    put(repositories, repositoriesCard(context, sources, reload));
+    show(TILES_PER_PAGE);
+  };
+  /** @param {{target: HTMLInputElement}} event */
+  const oninput = ({ target }) => {
+    search = target.value;
+    show(TILES_PER_PAGE);
+  };
+
+  await reload();
+  put(root, h('h1', {}, 'Install an app'), field('Search the catalogue', 'app-search', { type: 'search', spellcheck: false, oninput }), tiles, footer, repositories);
 }
 
 /** Lists the images that have changed, and deploys them. @param {PageContext} context @param {string} url */
@@ -228,7 +371,7 @@ async function updateImages({ kit: { form, get, h, post, table } }, url) {
   /** @type {{unmounted: {message: string}[], unchecked: string[]}} */
   const { unmounted, unchecked } = await post(`${url}/compare`, {});
   const warnings = [...unmounted.map((one) => one.message), ...unchecked].map((text) => h('p', { class: 'bad' }, `Warning: ${text}`));
-  form('Update images', [table(['Service', 'Image', 'State', 'Newer versions'], rows), warnings], 'Update', () => post(`${url}/update`), unmounted.length > 0);
+  form('Update images', [table(['Service', 'Image', 'State', 'Newer versions'], rows), warnings], 'Update', () => post(`${url}/update?allow_unmounted=${warnings.length > 0}`), warnings.length > 0);
 }
 
 /** @param {PageContext} context @returns {Promise<string[]>} */
@@ -287,7 +430,9 @@ async function appTools(context, name) {
   const [{ template, compose }, { secrets = [] }] = await Promise.all([optional(path('apps', name, 'installation')), optional(path('secrets'))]);
   const { directory } = await optional(path('apps', name, 'source'));
   const secret = `app.${name}.admin-password`;
+  const generated = secrets.map((/** @type {{name: string}} */ one) => one.name).filter((/** @type {string} */ one) => one.startsWith(`app.${name}.SERVICE_`));
   return [
+    generatedButton(context, generated),
     secrets.some((/** @type {{name: string}} */ one) => one.name === secret) && passwordButton(context, secret),
     (template || compose) && h('a', { class: 'button small', href: `/apps?edit=${name}` }, 'Edit'),
     button('Update images', () => attempt(() => updateImages(context, path('apps', name)))),
@@ -295,16 +440,21 @@ async function appTools(context, name) {
   ];
 }
 
-/** Names the data that loses its mount before it asks. @param {PageContext} context @param {string} url @param {string} name */
-async function confirmRollback({ kit: { form, get, h, post } }, url, name) {
-  // A damaged revision cannot be compared, and must not prevent its own rollback.
-  /** @type {{message: string}[]} */
-  const warnings = await get(`${url}/rollback`).then((found) => found.unmounted, (error) => [error]);
+/** Names the revision, and the data that loses its mount, before it asks. @param {PageContext} context @param {string} url @param {string} name */
+async function confirmRollback({ kit: { checkbox, form, get, h, post } }, url, name) {
+  /** @type {{revision: number, summary: string, requires_sign_in: boolean, sign_in_problem: string | null, unmounted: {message: string}[], unchecked: string[]}} */
+  const plan = await get(`${url}/rollback`);
+  const mounts = [...plan.unmounted.map((one) => one.message), ...plan.unchecked];
+  const warnings = plan.sign_in_problem ? [...mounts, plan.sign_in_problem] : mounts;
   const content = [
-    h('p', {}, 'The previous revision replaces this one. Volumes keep their data.'),
-    ...warnings.map(({ message }) => h('p', { class: 'bad' }, `Warning: ${message}`)),
+    h('p', {}, `Revision ${plan.revision} (${plan.summary}) replaces this one. Volumes keep their data.`),
+    plan.requires_sign_in && h('p', {}, 'It requires a sign-in.'),
+    warnings.map((text) => h('p', { class: 'bad' }, `Warning: ${text}`)),
+    plan.sign_in_problem && checkbox('Continue without a working sign-in', 'ignore_sign_in'),
   ];
-  form(`Roll back ${name}?`, content, 'Roll back', () => post(`${url}/rollback`), true);
+  /** @param {Values} values */
+  const start = (values) => post(`${url}/rollback?to=${plan.revision}&allow_unmounted=${mounts.length > 0}&ignore_sign_in=${Boolean(values.ignore_sign_in)}`);
+  form(`Roll back ${name}?`, content, 'Roll back', start, true);
 }
 
 /** @param {PageContext} context @param {string} kind @param {string} url @param {Workload} workload @param {string} page */
@@ -317,7 +467,7 @@ function actions(context, kind, url, workload, page) {
     kind === 'apps' && button('Scale', () => form(`Scale ${workload.name}`, fields(), 'Scale', scale)),
     kind === 'apps' && button('Move', () => form(`Move ${workload.name}`, [context.kit.picker('Node', 'to', nodeNames(context))], 'Move',
       (/** @type {Values} */ { to }) => post(`${url}/move`, { to }))),
-    kind === 'apps' && button('Roll back', () => confirmRollback(context, url, workload.name), workload.name),
+    kind === 'apps' && button('Roll back', () => attempt(() => confirmRollback(context, url, workload.name)), workload.name),
     kind === 'vms' && button('Start', () => attempt(() => scale({ vm: '1' }))),
     kind === 'vms' && confirmButton('Shut down', workload.name, 'The guest gets a minute to shut down.', () => scale({ vm: '0' })),
     kind === 'vms' && button('Delete', () => deleteMachine(context, url, workload.name), workload.name),
@@ -332,18 +482,19 @@ async function details(context, page, kind, name) {
   const links = h('div', { class: 'row' });
   const tools = kind === 'apps' && await appTools(context, name);
   let [cursor, shown] = ['', ''];
-  await repeat(context.signal, async () => {
+  const ingress = kind === 'apps' && await hasIngress(context);
+  const notice = await repeat(context, [links, state], async () => {
     /** @type {Workload} */
     const workload = await get(url, context.signal);
     if (shown !== JSON.stringify(workload)) {
       shown = JSON.stringify(workload);
       const stateOf = (/** @type {string | null | undefined} */ own) => (kind === 'jobs' && own === 'starting' ? 'running' : own ?? 'unknown');
       const instances = workload.instances.map((one) => [one.name, one.exit === null ? stateOf(one.state) : `exited (${one.exit})`, String(one.restarts), one.node_name, one.message || one.reason]);
-      const revisions = workload.revisions.map((one) => [`${one.number}${one.number === workload.revision ? ' (current)' : ''}`, ago(one.at), one.actor, one.summary]);
+      const revisions = workload.revisions.map((one) => [`${one.number}${one.number === workload.revision ? ' (current)' : one.number === workload.rollback_to ? ' (rollback target)' : ''}`, ago(one.at), one.actor, one.summary]);
       const notes = [workload.message, workload.rollback].filter(Boolean).map((note) => h('p', { class: 'bad' }, note));
       const gang = workload.gang && h('p', {}, `Gang: ${workload.gang.attempt} of ${workload.gang.max_attempts} attempts used. Its tasks start and restart together.`);
-      put(links, workload.urls?.map((one) => openLink(context, one, `Open ${new URL(one).hostname}`)), tools);
-      put(state, card(`State: ${workload.phase}`, actions(context, kind, url, workload, page), gang, notes, table(['Instance', 'State', 'Restarts', 'Node', 'Why'], instances)),
+      put(links, !workload.held && kind === 'apps' && (ingress ? workload.urls?.map((one) => openLink(context, one, `Open ${new URL(one).hostname}`)) : portLinks(context, workload.endpoints)), tools);
+      put(state, workload.held && holdCard(context, name), card(`State: ${workload.phase}`, actions(context, kind, url, workload, page), gang, notes, table(['Instance', 'State', 'Restarts', 'Node', 'Why'], instances)),
         card('Revisions', null, table(['Revision', 'Submitted', 'By', 'Source'], revisions)));
     }
     /** @type {{cursor: string, lines: {instance: string, text: string}[]}} */
@@ -352,7 +503,7 @@ async function details(context, page, kind, name) {
     print(log, logs.lines.map((line) => `${page === 'apps' ? `${line.instance} | ` : ''}${line.text}\n`).join(''));
   });
   const screen = kind === 'vms' && (await context.kit.loadScreen()).screenCard(context, 'Graphical console', `${url}/sessions`, { command: ['screen'] });
-  put(context.root, h('h1', {}, name), links, state, screen && [screen, serialConsole(context, url)], card('Log', null, log));
+  put(context.root, h('h1', {}, name), notice, links, state, screen && [screen, serialConsole(context, url)], card('Log', null, log));
 }
 
 /** @param {PageContext} context */
@@ -381,19 +532,19 @@ export default async function workloads(context) {
   if (page === 'apps' && params.has('paste')) return installer(context, { compose: { text: '', env: '', web_port: '' }, settings: {} });
   const cards = h('div', { class: 'stack' });
   let shown = '';
-  await repeat(signal, async () => {
+  const notice = await repeat(context, [cards], async () => {
     /** @type {Workload[][]} */
     const all = await Promise.all(lists.map(([kind]) => get(path(kind), signal)));
     if (shown === JSON.stringify(all)) return;
     shown = JSON.stringify(all);
     put(cards, lists.map(([kind, heading, command], index) => {
       const rows = all[index].map((one) => [
-        h('a', { href: `/${page}?kind=${kind}&name=${one.name}` }, one.name), one.phase, one.endpoints.join(', '), one.rollback || one.message || one.revisions.at(-1)?.summary,
+        h('a', { href: `/${page}?kind=${kind}&name=${one.name}` }, one.name), one.held ? `${one.phase}, held` : one.phase, one.endpoints.join(', '), one.rollback || one.message || one.revisions.find(({ number }) => number === one.revision)?.summary,
       ]).reverse();
       const none = empty('cluster', 'Nothing here yet', !ADD[kind] && h('p', {}, 'Start with ', h('code', {}, command), '.'));
       const add = ADD[kind] && h('a', { class: 'button primary small', href: ADD[kind][0] }, ADD[kind][1]);
       return card(heading, add, rows.length ? table(['Name', 'State', 'Endpoints', 'Details'], rows) : none);
     }));
   });
-  put(root, h('h1', {}, title), page === 'ci' && await pipelines(context), cards);
+  put(root, h('h1', {}, title), page === 'ci' && await pipelines(context), notice, cards);
 }

@@ -3,14 +3,18 @@
 mod catalogue;
 mod daily;
 mod docker;
+mod hold;
 mod import;
 mod imported;
 pub mod install;
 mod load;
 mod pack;
+mod repo;
 mod review;
+mod rollback;
 mod source;
 
+pub use catalogue::follow_revisions;
 pub use catalogue::routes;
 
 use clap::Subcommand;
@@ -40,12 +44,18 @@ pub enum Action {
         after_help = "Examples:\n  stead app import\n  stead app import blog --root /mnt/old\n\nHere, -f, --env-file, --name and --profile default to what Docker recorded."
     )]
     Import(docker::Import),
-    /// List the apps that `install` has templates for, or show one; this needs no node
+    /// List the apps that `install` has templates for, or show one; the built-in ones need no node
     #[command(
         visible_alias = "catalog",
-        after_help = "Examples:\n  stead app catalogue\n  stead app catalogue gitea --write gitea"
+        after_help = "Examples:\n  stead app catalogue\n  stead app catalogue --search wiki\n  stead app catalogue gitea --write gitea"
     )]
     Catalogue(catalogue::Browse),
+    /// Manage the repositories that add templates to the catalogue
+    #[command(
+        subcommand,
+        after_help = "Example:\n  stead app repo add https://example.org/service-templates.json"
+    )]
+    Repo(repo::Action),
     /// Create or update an app whose relative mounts stay on the host, and wait for its rollout
     #[command(after_help = "Example:\n  stead app up -f compose.yaml")]
     Up(install::Up),
@@ -96,6 +106,8 @@ pub enum Action {
     },
     #[command(flatten)]
     Daily(daily::Action),
+    #[command(flatten)]
+    Hold(hold::Action),
     /// Move an app or some of its services to another node; failover still works
     #[command(after_help = "Examples:\n  stead app move blog --to nas\n  stead app move blog db --to nas")]
     Move {
@@ -105,26 +117,10 @@ pub enum Action {
         request: AppMove,
     },
     /// Return to an earlier revision, and optionally to its data
-    #[command(after_help = "Examples:\n  stead app rollback blog\n  stead app rollback blog --with-data")]
-    Rollback {
-        /// The app
-        name: String,
-        /// The revision [default: the previous one that worked]
-        #[arg(long)]
-        to: Option<u32>,
-        /// Also restore the volumes to their state before the update; their current data is kept as a snapshot
-        #[arg(long)]
-        with_data: bool,
-        /// Keep the current data, even after an update that never became ready
-        #[arg(long, conflicts_with = "with_data")]
-        keep_data: bool,
-        /// Do not ask if data would lose its mount
-        #[arg(short, long)]
-        yes: bool,
-        /// Only show the data that would lose its mount
-        #[arg(long)]
-        dry_run: bool,
-    },
+    #[command(
+        after_help = "Examples:\n  stead app rollback blog --dry-run\n  stead app rollback blog\n  stead app rollback blog --with-data"
+    )]
+    Rollback(rollback::Rollback),
     /// Stop and remove an app; its volumes stay
     #[command(after_help = "Example:\n  stead app down blog")]
     Down {
@@ -188,10 +184,12 @@ pub async fn run(global: &Global, action: Action) -> Result<u8, Failure> {
         }
         Action::Install(install) => return install.run(global).await,
         Action::Import(import) => return import.run(global).await,
-        Action::Catalogue(browse) => return catalogue::browse(global, browse),
+        Action::Catalogue(browse) => return catalogue::browse(global, browse).await,
+        Action::Repo(action) => return repo::run(global, action).await,
         Action::Up(up) => up.run(global).await?,
         Action::Daily(action) => return daily::run(global, action).await,
         Action::Move { name, request } => move_app(&connect().await?, &name, &request).await?,
+        Action::Hold(action) => return hold::run(global, action).await,
         Action::Ls => connect().await?.list().await?,
         Action::Show { name } => source::show(&connect().await?, &name).await?,
         Action::Logs { name, service, options } => {
@@ -211,27 +209,7 @@ pub async fn run(global: &Global, action: Action) -> Result<u8, Failure> {
             );
             remote.finish(remote.scale(&name, &replicas).await?, false).await?;
         }
-        Action::Rollback { name, to, with_data, keep_data, yes, dry_run } => {
-            let remote = connect().await?;
-            let url = remote
-                .url(&name)
-                .segment("rollback")
-                .maybe("to", to.map(|to| to.to_string()).as_deref())
-                .maybe("with_data", with_data.then_some("true"))
-                .maybe("keep_data", keep_data.then_some("true"));
-            let found = match remote.client.get(url.clone()).await {
-                Err(failure) if dry_run || failure.is(NOT_FOUND) => return Err(failure),
-                result => result.unwrap_or_else(review::unchecked),
-            };
-            let found = review::ask(&remote, found, review::Consent::of(yes || dry_run))?;
-            if dry_run {
-                let mounts = output::count(found.unmounted.len() as u64, "mount");
-                output::report(global, found, |_| output::line(format!("{mounts} would change")));
-            } else {
-                let info = remote.client.post(url, &json!({})).await?;
-                review::finish(&remote, info, false, &found).await?;
-            }
-        }
+        Action::Rollback(rollback) => rollback.run(&connect().await?).await?,
         Action::Down { name, volumes, snapshots } => {
             down(&connect().await?, &name, volumes, snapshots).await?
         }

@@ -78,6 +78,7 @@ impl Module for AppsModule {
             .routes([Kind::App, Kind::Job].into_iter().flat_map(api::routes))
             .routes(stead_builds::routes())
             .routes(app::routes())
+            .routes(stead_scheduler::repositories::routes())
             .declare(Commands::new(run))
             .declare(ConsolePage { title: "Apps", icon: "cluster", script: CONSOLE_SCRIPT })
             .declare(ConsoleNeeds("may_manage_cluster"))
@@ -85,6 +86,7 @@ impl Module for AppsModule {
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
         stead_scheduler::schedule_updates(host)?;
+        app::follow_revisions(host)?;
         Scheduler::add_driver(host, Containers(host.clone()))
     }
 }

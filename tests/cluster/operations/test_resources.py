@@ -8,6 +8,7 @@ from collections import namedtuple
 
 import pytest
 from accounts import PASSWORD, ok, piped, policy, sign_in
+from app_repositories import catalogue_server, entry
 from compute import Registry, build_probe, busybox, compute_cluster
 from inference import tiny_model
 from nodes import wait_for
@@ -59,6 +60,7 @@ SAMPLES = {
     "model": Sample("model add one {dir}/model.gguf", "model delete one", lambda node, name: has_blocks(node), declarable=False),
     "postgres": Sample("db create server --engine postgres", "db delete server", name="server"),
     "app": Sample("app up -f {dir}/compose.yaml -p one --detach", "app down one"),
+    "app-repo": Sample("app repo add {catalogue} --name one", intact=lambda node, name: node.json("app", "catalogue", f"{name}/web")["images"]),
     "vm": Sample(
         "vm create one --image {dir}/disk --memory 32M | vm stop one",
         "vm rm one --disk",
@@ -98,7 +100,7 @@ def run(node, commands):
     for line in filter(None, commands.split(" | ")):
         if line == "vm stop one":
             wait_for(lambda: "up\n" in node.run("vm", "logs", "one").stdout)
-        words = shlex.split(line.format(dir=node.files, url=node.url))
+        words = shlex.split(line.format(dir=node.files, url=node.url, catalogue=node.catalogue))
         # Creating a PostgreSQL server takes over a minute on a slow, busy machine.
         piped(node, PASSWORD if "password" in line else SECRET, *words, limit=240)
 
@@ -124,9 +126,11 @@ def node(tmp_path_factory):
     (directory / "disk").write_bytes(DISK)
     (directory / "model.gguf").write_bytes(tiny_model(SECRET.encode() * 100_000))
     build_probe(directory)
-    with webhook(port := free_port()):
+    templates = {"/apps.json": {"web": entry({"web": {"image": "one:1"}})}}
+    with webhook(port := free_port()), catalogue_server(templates) as catalogues:
         for cluster in clusters():
             node = start(cluster)
+            node.catalogue = f"{catalogues.url}/apps.json"
             node.files, node.url = directory, f"http://127.0.0.1:{port}"
             for sample in SAMPLES.values():
                 run(node, sample.create)

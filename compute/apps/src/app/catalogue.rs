@@ -1,4 +1,4 @@
-//! Installs the templates in `compute/apps/catalogue`, with their secrets, sign-in and snapshots.
+//! Installs built-in templates, those of repositories, and pasted files, with their secrets, sign-in and snapshots.
 //!
 //! An installation owns the secrets `app.NAME.*` and the OIDC client `app.NAME`. A secret is generated once, because
 //! the app's data may depend on it. A failed install removes the client that it registered.
@@ -6,19 +6,25 @@
 mod api;
 mod browse;
 mod cluster;
+mod fetched;
+mod follow;
 mod pasted;
+mod privileges;
+mod record;
 mod secrets;
 mod sign_in;
 mod template;
 
 pub use api::routes;
 pub use browse::{Browse, browse};
+pub use follow::follow_revisions;
 
-use super::install::{preview, submit};
+use super::install::{Preview, examine, submit};
 use super::load::FileOptions;
 use super::review::Consent;
 use clap::Args;
 use cluster::Cluster;
+use fetched::Fetched;
 use pasted::Pasted;
 use schemars::JsonSchema;
 use secrets::{ADMIN_PASSWORD, Record, Secrets};
@@ -28,9 +34,12 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use stead_cli::{Global, output, pair};
 use stead_compose::Application;
+use stead_compose::template::Loaded;
+use stead_module::codes;
 use stead_module::failure::{self, Failure};
 use stead_scheduler::api::WorkloadInfo;
 use stead_scheduler::cli::Remote;
+use stead_scheduler::{NOT_FOUND, SourceChange};
 use stead_workload::Comparison;
 use stead_workload::{Kind, check_name};
 use template::{Template, Variables};
@@ -45,6 +54,15 @@ pub struct Choices {
     /// For a template: change a setting, or reset it with KEY=; can be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
     set: Vec<(String, String)>,
+    /// For a repository's template: allow the privileges that it needs, which --yes does not
+    #[arg(long)]
+    allow_privileges: bool,
+    /// For a repository's template: keep the app's copy instead of updating to the repository's
+    #[arg(long)]
+    keep_template: bool,
+    /// The privileges that the console has shown, and its user has allowed.
+    #[arg(skip)]
+    privileges: BTreeSet<String>,
     /// The groups that may sign in. `None` leaves them as they are.
     #[arg(skip)]
     groups: Option<BTreeSet<String>>,
@@ -59,7 +77,11 @@ impl Choices {
             (Path::new(source), ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"]);
         let mut candidates = usual.iter().map(Path::new).chain(files.file.iter().map(|file| file.as_path()));
         let is_project = directory.is_dir() && candidates.any(|file| directory.join(file).is_file());
-        match Template::find(source).is_ok() && !is_project {
+
+        // Only the node knows the repositories, so any existing path wins over their templates.
+        let may_be_fetched =
+            files.file.is_empty() && !directory.exists() && fetched::is_template_name(source);
+        match (Template::find(source).is_ok() && !is_project) || may_be_fetched {
             true if !files.file.is_empty() => Err(Failure::usage("-f does not apply to a template")
                 .next(format!("to edit it, run `stead app catalogue {source} --write DIRECTORY`"))),
             false if directory.exists() && (self.host.is_some() || !self.set.is_empty()) => {
@@ -98,6 +120,8 @@ struct Installed {
     first_sign_in: String,
     /// The name of the secret with the first password.
     admin_password_secret: Option<String>,
+    /// The names of the secrets with the user names, passwords and keys of a repository's template.
+    generated_secrets: Vec<String>,
     /// The steps that are left to the administrator.
     notes: Vec<String>,
 }
@@ -107,8 +131,10 @@ struct Plan<'a> {
     template: Template,
     cluster: Cluster,
     secrets: Secrets<'a>,
-    /// The record to store once the app runs with it.
+    /// The record of the new revision.
     record: Record,
+    /// The values that a repository's template needs, by the keys of their secrets.
+    generated: Variables,
     sign_in: SignIn<'a>,
     url: String,
     is_new: bool,
@@ -126,6 +152,15 @@ impl<'a> Plan<'a> {
         let is_new = !cluster::has_app(remote, name).await?;
         let mut record = secrets.previous(&template.name, is_new)?;
         record.compose = choices.compose.as_deref().cloned();
+
+        let mut generated = Variables::new();
+        if let Some(checked) = &template.fetched {
+            // Consent ends with the app and its volumes.
+            let previous = record.fetched.take().filter(|_| !is_new).unwrap_or_default();
+            record.fetched = Some(Fetched { entry: checked.entry.clone(), ..previous });
+            generated = checked.values(&secrets).await?;
+        }
+
         let own_host = match &record.compose {
             Some(file) => pasted::host(&file.load(name)?),
             None => None,
@@ -137,7 +172,7 @@ impl<'a> Plan<'a> {
         };
         record.settings.extend(choices.set.iter().cloned());
         record.settings.retain(|_, value| !value.is_empty());
-        if record.compose.is_some() {
+        if record.compose.is_some() || record.fetched.is_some() {
             record.settings.entry("SIGN_IN".into()).or_insert("off".into());
         }
         let url = match record.settings.get("URL") {
@@ -153,7 +188,25 @@ impl<'a> Plan<'a> {
             // A later install must fail rather than drop the sign-in.
             record.settings.insert("SIGN_IN".into(), "on".into());
         }
-        Ok(Self { template, cluster, secrets, record, sign_in, url, is_new })
+        Ok(Self { template, cluster, secrets, record, generated, sign_in, url, is_new })
+    }
+
+    /// The app, with the further addresses and the privileges that only a repository's template has.
+    fn load(&self, name: &str) -> Result<Loaded, Failure> {
+        let Some(checked) = &self.template.fetched else {
+            let application = self.application(name)?;
+            let urls = Vec::from_iter(pasted::host(&application).map(|_| self.url.clone()));
+            return Ok(Loaded { application, urls, privileges: Vec::new() });
+        };
+
+        let default_host = self.cluster.default_host(name);
+        let mut loaded = checked.load(name, &self.record, &self.url, &default_host, &self.generated)?;
+        loaded.application.warnings.extend(self.template.warning.clone());
+        if let Some(client) = self.sign_in.client_id() {
+            pasted::require_sign_in(&mut loaded.application, client)
+                .map_err(|failure| failure.next("install it with SIGN_IN=off"))?;
+        }
+        Ok(loaded)
     }
 
     fn application(&self, name: &str) -> Result<Application, Failure> {
@@ -182,14 +235,29 @@ impl<'a> Plan<'a> {
         application: Application,
         options: &Settings,
     ) -> Result<(WorkloadInfo, Comparison), Failure> {
+        for (key, value) in &self.generated {
+            if !self.secrets.has(key) {
+                self.secrets.store(key, value).await?;
+            }
+            self.record.secrets.insert(secrets::full_name(&application.name, key));
+        }
         self.record.secrets.extend(secrets::generated(&application));
         self.secrets.generate(&self.record).await?;
         self.sign_in.register(&mut self.secrets).await?;
-        let (info, comparison) = submit(remote, application, None, options.strict, options.consent).await?;
-        // A new app stays if its rollout fails, whereas an update is rolled back.
-        if self.is_new {
-            self.secrets.store_record(&self.record).await?;
-        }
+
+        let previous = self.secrets.record.as_ref().filter(|_| self.secrets.is_separate);
+        let source = SourceChange::Installation {
+            new: self.record.to_installation(self.sign_in.addresses.clone()),
+            previous: previous.map(|record| {
+                let url =
+                    record.settings.get("URL").cloned().unwrap_or_else(|| self.cluster.url(&record.host));
+                record.to_installation(
+                    self.sign_in.previous_addresses(&self.template, url.trim_end_matches('/')),
+                )
+            }),
+        };
+        let (info, comparison) =
+            submit(remote, application, None, options.strict, options.consent, &source).await?;
         if options.detach { Ok((info, comparison)) } else { Ok((remote.wait(&info.name).await?, comparison)) }
     }
 
@@ -207,11 +275,16 @@ impl<'a> Plan<'a> {
         &mut self,
         remote: &Remote<'_>,
         name: &str,
+        choices: &Choices,
         options: &Settings,
     ) -> Result<Installed, Failure> {
-        let application = self.application(name)?;
-        let url = pasted::host(&application).map(|_| self.url.clone());
-        let mut notes = url.as_ref().map(|_| self.notes(name)).unwrap_or_default();
+        let Loaded { application, urls, privileges } = self.load(name)?;
+        if let Some(fetched) = &mut self.record.fetched {
+            privileges::accept(fetched, privileges, choices, options.consent == Consent::Ask)?;
+        }
+
+        let url = urls.first().cloned();
+        let mut notes = self.notes(name, &urls);
         let volumes = cluster::data_volumes(&application);
         let (info, comparison) = match self.deploy(remote, application, options).await {
             Ok(deployed) => deployed,
@@ -225,7 +298,6 @@ impl<'a> Plan<'a> {
                 return Err(failure);
             }
         };
-        self.secrets.store_record(&self.record).await?;
         self.sign_in.finish().await?;
         notes.extend(cluster::schedule_snapshots(&remote.client, &volumes).await?);
         let password = secrets::full_name(name, ADMIN_PASSWORD);
@@ -236,12 +308,38 @@ impl<'a> Plan<'a> {
             sign_in: self.sign_in.is_on(),
             first_sign_in: template::fill(&self.template.first_sign_in, name, &self.url),
             admin_password_secret: self.record.secrets.contains(&password).then_some(password),
+            generated_secrets: self.generated.keys().map(|key| secrets::full_name(name, key)).collect(),
             notes,
         })
     }
 
-    fn notes(&self, name: &str) -> Vec<String> {
+    /// Prints the result of a dry run.
+    async fn preview(&self, global: &Global, name: &str, strict: bool) -> Result<u8, Failure> {
+        let is_fetched = self.template.fetched.is_some();
+        let Loaded { application, urls, privileges } = match self.load(name) {
+            Err(failure) if is_fetched => return Ok(Preview::refused(name, failure).print(global)),
+            loaded => loaded?,
+        };
+
+        if let Some(url) = urls.first() {
+            output::notice(format_args!("{name} would be at {url}"));
+        }
+        self.notes(name, &urls).iter().for_each(|note| output::notice(format_args!("note: {note}")));
+
+        let mut preview = examine(global, application, None, strict).await?;
+        preview.privileges = is_fetched.then_some(privileges);
+        Ok(preview.print(global))
+    }
+
+    fn notes(&self, name: &str, urls: &[String]) -> Vec<String> {
+        let Some((_, further_urls)) = urls.split_first() else {
+            return Vec::new();
+        };
+
         let mut notes = self.cluster.notes(&self.record.host);
+        notes.extend(
+            further_urls.iter().map(|url| format!("The app also uses {url}, which must resolve too.")),
+        );
         notes.extend(self.sign_in.note());
         if self.sign_in.is_on() || self.template.sign_in.is_none() {
             notes.extend(
@@ -255,35 +353,60 @@ impl<'a> Plan<'a> {
 /// Installs or updates an app from a template.
 pub async fn install(
     global: &Global,
-    template: &str,
+    source: &str,
     choices: &Choices,
     options: &Settings,
 ) -> Result<u8, Failure> {
-    let (name, template) = (options.name.as_deref().unwrap_or(template), Template::find(template)?);
+    let name = &options.name.clone().unwrap_or_else(|| fetched::default_app_name(source));
     check_name(name).map_err(Failure::usage)?;
+
+    let unknown = format!("{source} is neither a directory nor an app in the catalogue");
+    let remote = match Remote::connect(global, Kind::App).await {
+        Err(failure) if Template::find(source).is_err() => {
+            let problem = format!("{unknown}, whose repositories cannot be read: {}", failure.message);
+            return Err(Failure::usage(problem).next(failure.next));
+        }
+        remote => remote?,
+    };
+    let template = match fetched::select(&remote, name, source, choices.keep_template).await {
+        Err(failure) if failure.is(NOT_FOUND) => {
+            return Err(Failure::usage(unknown).next("run `stead app catalogue`"));
+        }
+        Err(failure) if failure.is(codes::INVALID) && options.dry_run => {
+            return Ok(Preview::refused(name, failure).print(global));
+        }
+        template => template?,
+    };
     template.check_settings(&choices.set)?;
-    let remote = Remote::connect(global, Kind::App).await?;
+
     let mut plan = Plan::new(&remote, template, name, choices).await?;
     if options.dry_run {
-        let application = plan.application(name)?;
-        output::notice(format_args!("{name} would be at {}", plan.url));
-        plan.notes(name).iter().for_each(|note| output::notice(format_args!("note: {note}")));
-        return preview(global, application, None, options.strict).await;
+        return plan.preview(global, name, options.strict).await;
     }
-    let installed = plan.install(&remote, name, options).await?;
+
+    let installed = plan.install(&remote, name, choices, options).await?;
     output::report(global, installed, |installed| print(installed, plan.is_new));
     Ok(failure::OK)
 }
 
 fn print(installed: Installed, is_new: bool) {
-    let (info, url) = (installed.info, installed.url.unwrap_or_default());
-    output::line(format_args!("app {}: {} at {url} (revision {})", info.name, info.phase, info.revision));
-    if is_new || installed.admin_password_secret.is_some() {
+    let info = installed.info;
+    let place = installed.url.map(|url| format!(" at {url}")).unwrap_or_default();
+    output::line(format_args!("app {}: {}{place} (revision {})", info.name, info.phase, info.revision));
+
+    if is_new && !installed.generated_secrets.is_empty() {
+        output::line("Stead generated the app's user names, passwords and keys. To read them, run:");
+        for secret in &installed.generated_secrets {
+            output::line(format_args!("  stead secret get {secret}"));
+        }
+    }
+    if (is_new || installed.admin_password_secret.is_some()) && !installed.first_sign_in.is_empty() {
         output::line(installed.first_sign_in);
     }
     if let Some(secret) = installed.admin_password_secret {
         output::line(format_args!("For the first password, run `stead secret get {secret}`."));
     }
+    info.hold_steps().into_iter().for_each(output::line);
     for note in installed.notes {
         output::line(format_args!("note: {note}"));
     }

@@ -1,8 +1,12 @@
-//! `stead app catalogue`, which needs no node.
+//! `stead app catalogue`. The built-in templates need no node.
 
+mod repositories;
+
+use super::fetched::is_template_name;
 use super::secrets::generated;
 use super::template::{SignInMethod, Template, Variables, fill};
 use clap::Args;
+use repositories::connect;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::fs;
@@ -14,26 +18,76 @@ use stead_module::failure::{self, Failure};
 /// The options of `stead app catalogue`.
 #[derive(Args)]
 pub struct Browse {
-    /// Show this template's images, secrets and settings
+    /// Show this template's images, secrets, settings and privileges
     name: Option<String>,
+    /// List only the templates whose name, purpose or tags have all these words
+    #[arg(long, value_name = "WORDS", conflicts_with = "name")]
+    search: Option<String>,
     /// Write its Compose files to a new or empty directory, for editing
     #[arg(long, value_name = "DIRECTORY", requires = "name")]
     write: Option<PathBuf>,
 }
 
 /// Lists the templates, describes one, or writes one out.
-pub fn browse(global: &Global, Browse { name, write }: Browse) -> Result<u8, Failure> {
-    match (name, write) {
-        (Some(name), Some(directory)) => write_out(global, &Template::find(&name)?, &directory)?,
-        (Some(name), None) => show(global, &Template::find(&name)?)?,
-        (None, _) => output::report(global, Template::all()?, |all| {
-            let rows = all.iter().map(|one| {
-                [one.name.as_str(), one.summary.as_str(), sign_in(one), tested(one)].map(str::to_owned).into()
-            });
-            output::table(&["Name", "Purpose", "Sign-in", "Tested"], "no templates", rows);
-        }),
+pub async fn browse(global: &Global, Browse { name, search, write }: Browse) -> Result<u8, Failure> {
+    let Some(name) = name else {
+        list(global, &search.unwrap_or_default()).await?;
+        return Ok(failure::OK);
+    };
+
+    match (Template::find(&name), write) {
+        (Ok(template), Some(directory)) => write_out(global, &template, &directory)?,
+        (Ok(template), None) => show(global, &template)?,
+        (Err(_), Some(_)) => {
+            return Err(Failure::usage(format!(
+                "--write needs a built-in template, and {name:?} is not one"
+            ))
+            .next("a repository's template is in the output of `stead app catalogue NAME --json`"));
+        }
+        (Err(unknown), None) if !is_template_name(&name) => return Err(unknown),
+        (Err(unknown), None) => {
+            repositories::show(global, &connect(global).await?.ok_or(unknown)?, &name).await?
+        }
     }
     Ok(failure::OK)
+}
+
+async fn list(global: &Global, search: &str) -> Result<(), Failure> {
+    let search = search.to_lowercase();
+    let matches = |text: String| {
+        let text = text.to_lowercase();
+        search.split_whitespace().all(|word| text.contains(word))
+    };
+
+    let mut built_in = Template::all()?;
+    built_in.retain(|one| matches(format!("{} {}", one.name, one.summary)));
+
+    // The built-in templates do not depend on a node.
+    let mut listings = repositories::list(global).await.unwrap_or_else(|failure| {
+        output::notice(format_args!("warning: cannot list the repositories' templates: {}", failure.message));
+        Vec::new()
+    });
+    listings.retain(|one| {
+        let category = one.category.as_deref().unwrap_or_default();
+        matches(format!("{} {} {category} {}", one.name, one.summary, one.tags.join(" ")))
+    });
+
+    if global.json {
+        let rows = built_in.iter().map(|one| json!(one)).chain(listings.iter().map(|one| json!(one)));
+        output::json(&Vec::from_iter(rows));
+        return Ok(());
+    }
+
+    let rows = built_in.iter().map(|one| {
+        [one.name.as_str(), one.summary.as_str(), sign_in(one), tested(one)].map(str::to_owned).into()
+    });
+    let none = if listings.is_empty() { "no templates" } else { "" };
+    output::table(&["Name", "Purpose", "Sign-in", "Tested"], none, rows);
+    if !built_in.is_empty() && !listings.is_empty() {
+        output::line("");
+    }
+    repositories::print_table(&listings);
+    Ok(())
 }
 
 fn sign_in(template: &Template) -> &'static str {

@@ -1,5 +1,6 @@
-//! The templates, which are embedded in the binary.
+//! Templates and their settings. The built-in ones are embedded in the binary.
 
+use super::fetched::Checked;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -55,12 +56,15 @@ pub enum SignInMethod {
     Forward,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Setting {
     #[serde(default)]
     pub default: String,
     pub help: String,
+    /// Whether an install needs a value for it.
+    #[serde(default)]
+    pub required: bool,
     /// An override file, which applies while the setting has a value.
     #[serde(skip_serializing)]
     file: Option<String>,
@@ -104,6 +108,12 @@ pub struct Template {
     #[serde(default)]
     pub callbacks: Vec<String>,
     pub settings: BTreeMap<String, Setting>,
+    /// Set if it comes from a repository.
+    #[serde(skip)]
+    pub fetched: Option<Checked>,
+    /// A warning for the user who installs it.
+    #[serde(skip)]
+    pub warning: Option<String>,
 }
 
 /// Replaces the placeholders in a text of the index.
@@ -139,6 +149,27 @@ impl Template {
         template.with_common_settings()
     }
 
+    pub fn from_repository(name: String, fetched: Checked) -> Self {
+        let settings = fetched.parsed.settings.iter().map(|(key, own)| {
+            let setting =
+                Setting { default: own.default.clone(), required: own.is_required, ..Setting::default() };
+            (key.clone(), setting)
+        });
+        let settings = settings.collect();
+
+        let template = Self {
+            name,
+            summary: fetched.entry.summary.clone(),
+            sign_in: Some(SignInMethod::Forward),
+            settings,
+            fetched: Some(fetched),
+            ..Self::default()
+        };
+        let mut template = template.with_common_settings();
+        template.settings.entry("SIGN_IN".into()).and_modify(|setting| setting.default = "off".into());
+        template
+    }
+
     fn with_common_settings(mut self) -> Self {
         let common = [
             (true, "URL", "", "The address that users open, if a proxy or port forwarding changes it"),
@@ -154,7 +185,7 @@ impl Template {
         for (_, key, default, help) in common.into_iter().filter(|(applies, ..)| *applies) {
             self.settings.insert(
                 key.into(),
-                Setting { default: default.into(), help: help.into(), file: None, version_of: None },
+                Setting { default: default.into(), help: help.into(), ..Setting::default() },
             );
         }
         self

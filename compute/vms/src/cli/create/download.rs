@@ -1,25 +1,21 @@
 //! Copies an image from a URL or a bucket into a temporary file on the node.
 
-use http::header::LOCATION;
-use http::{Method, Request};
+use http::Method;
 use http_body_util::BodyExt;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use std::io::Write;
 use std::time::Duration;
-use stead_cli::client::{self, Body, ResponseBody};
+use stead_cli::client::{self, ResponseBody};
 use stead_cli::output::size;
-use stead_module::net::client::{Endpoint, HttpClient, TcpEndpoint};
+use stead_module::net::client::TcpEndpoint;
 use stead_module::{Failure, codes};
-use stead_runtime::Tasks;
 use stead_scheduler::cli::Remote;
 use tempfile::NamedTempFile;
 use tokio::time::{Instant, timeout};
-use url::{Position, Url};
 
 const MAX_BYTES: u64 = 64 << 30;
-const MAX_REDIRECTS: usize = 5;
-/// The time limit for a response, and for each part of its body.
+/// The time limit for each part of the body.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -45,24 +41,11 @@ fn failed(problem: impl std::fmt::Display) -> Failure {
 }
 
 async fn get(url: &str, allow_private: bool) -> Result<ResponseBody, Failure> {
-    let mut url = Url::parse(url).map_err(failed)?;
-    for _ in 0..=MAX_REDIRECTS {
-        let mut server = TcpEndpoint::from_url(&url[..Position::BeforePath]).map_err(failed)?;
+    let admit = move |server: &mut TcpEndpoint| {
         server.allow_private = allow_private;
-        let request = Request::get(&url[Position::BeforePath..Position::AfterQuery]).body(client::empty());
-        let http = HttpClient::<Body>::new(Endpoint::Tcp(server), Tasks::new());
-        let response = timeout(TIMEOUT, http.send(request.map_err(failed)?)).await;
-        let response = response.map_err(failed)?.map_err(failed)?;
-        let (status, location) = (response.status(), response.headers().get(LOCATION).cloned());
-        match location.as_ref().and_then(|value| value.to_str().ok()) {
-            Some(next) if status.is_redirection() => url = url.join(next).map_err(failed)?,
-            _ if status == http::StatusCode::OK => {
-                return Ok(response.into_body().map_err(Into::into).boxed_unsync());
-            }
-            _ => return Err(failed(format_args!("the server returned {status}"))),
-        }
-    }
-    Err(failed(format_args!("more than {MAX_REDIRECTS} redirects")))
+        Ok(())
+    };
+    stead_scheduler::download::get(url, admit).await.map_err(failed)
 }
 
 pub async fn fetch(remote: &Remote<'_>, source: &Source) -> Result<NamedTempFile, Failure> {
