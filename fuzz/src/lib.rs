@@ -34,6 +34,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("backup_index", Bytes(stead_remote::fuzz_index)),
     ("bitswap_message", Bytes(bitswap_message::run)),
     ("compose", Bytes(stead_compose::fuzz)),
+    ("compose_template", Bytes(stead_compose::template::fuzz)),
     ("dag_decode", Bytes(dag_decode::run)),
     ("database_input", Bytes(database_input::run)),
     ("dhcp_packet", Bytes(stead_netboot::fuzz_dhcp)),

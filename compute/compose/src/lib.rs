@@ -1,4 +1,4 @@
-//! Parses Compose files and pipeline files. The caller supplies all other files and variables.
+//! Parses Compose files, app templates and pipeline files. The caller supplies all other files and variables.
 
 mod assemble;
 mod build;
@@ -13,6 +13,7 @@ mod project;
 mod runtime;
 mod service;
 mod tags;
+pub mod template;
 #[cfg(test)]
 mod tests;
 mod verbatim;
@@ -20,6 +21,7 @@ mod verbatim;
 pub use files::Source;
 pub use mounts::{NO_ENGINE_SOCKET, is_engine_socket};
 pub use network::parse_ports;
+pub use project::load_edited;
 pub use project::{Application, load};
 pub use runtime::add_devices;
 
@@ -52,5 +54,6 @@ pub fn fuzz(input: &[u8]) {
         environment::interpolate(&text, &mut |_| None),
     );
     let _ = (stead_workload::units::parse_millis(&text), stead_workload::units::parse_bytes(&text));
+    let _ = environment::parse_raw_file(&text, &Default::default());
     pipeline::fuzz(&text);
 }

@@ -84,9 +84,25 @@ fn name(files: &[Value], source: &Source<'_>, Scope { variables, .. }: &Scope) -
 
 /// Parses and validates a Compose file, with its overrides and the files that it refers to.
 pub fn load(text: &str, source: &Source<'_>) -> Result<Application> {
+    load_edited(text, source, &mut |_| Ok(()))
+}
+
+/// Like [`load`]. `edit` changes the project once its files are merged and its variables are expanded.
+pub fn load_edited(
+    text: &str,
+    source: &Source<'_>,
+    edit: &mut dyn FnMut(&mut Value) -> Result<()>,
+) -> Result<Application> {
+    load_document(Document::parse(text)?, source, edit)
+}
+
+pub(crate) fn load_document(
+    mut document: Document,
+    source: &Source<'_>,
+    edit: &mut dyn FnMut(&mut Value) -> Result<()>,
+) -> Result<Application> {
     let mut assembler = Assembler::new(source);
     let mut scope = assembler.root_scope()?;
-    let mut document = Document::parse(text)?;
     let mut files = vec![document.value.take()];
     for path in source.overrides {
         files.push(assembler.read(path)?);
@@ -94,6 +110,7 @@ pub fn load(text: &str, source: &Source<'_>) -> Result<Application> {
     let name = name(&files, source, &scope)?;
     scope.variables.insert("COMPOSE_PROJECT_NAME".into(), name.clone());
     document.value = assembler.combine(files, &scope, 0)?;
+    edit(&mut document.value)?;
     let context = Context {
         source,
         root: document.root(),
@@ -133,6 +150,7 @@ fn application(context: &Context<'_>) -> Result<Application> {
         root.section("x-stead")?.get("timeout").parse(parse_millis)?.map(|millis| millis / 1000);
     let mut application = Application::default();
     application.deployment.timeout_secs = timeout_secs;
+    application.deployment.hold = root.section("x-stead")?.get("hold").flag()?;
     for (name, item) in root.get("services").entries()? {
         item.entries()?;
         let (service, build) = (service::parse(context, &name, &item), crate::build::parse(context, &item));

@@ -1,7 +1,7 @@
 //! One service of a Compose file.
 
 use crate::document::{Item, Result};
-use crate::environment::parse_file;
+use crate::environment::{parse_file, parse_raw_file};
 use crate::project::Context;
 use crate::{mounts, network};
 use std::collections::BTreeMap;
@@ -152,10 +152,11 @@ fn environment(context: &Context<'_>, item: &Item<'_>) -> Result<BTreeMap<String
         };
         let mut visible = variables.clone();
         visible.extend(context.scope.variables.clone());
-        variables.extend(
-            parse_file(&text, &visible, &mut |warning| file.warn(warning))
-                .or_else(|problem| file.error(problem))?,
-        );
+        let parsed = match file.get("format").choice(&[("raw", ())])? {
+            Some(()) => parse_raw_file(&text, &visible),
+            None => parse_file(&text, &visible, &mut |warning| file.warn(warning)),
+        };
+        variables.extend(parsed.or_else(|problem| file.error(problem))?);
     }
     for (name, value) in item.get("environment").pairs()? {
         match value.or_else(|| context.scope.variables.get(&name).cloned()) {

@@ -225,6 +225,11 @@ impl Task {
         self.secret_environment.values().chain(self.files.iter().filter_map(|file| file.secret.as_ref()))
     }
 
+    /// The names of its resource limits that need an administrator.
+    pub fn privileged_ulimits(&self) -> impl Iterator<Item = &String> {
+        self.ulimits.keys().filter(|name| !["nofile", "nproc", "stack"].contains(&name.as_str()))
+    }
+
     /// The first setting that reaches beyond the workload `name`, and therefore needs an administrator.
     pub fn privilege(&self, name: &str) -> Option<String> {
         let is_foreign = |mount: &&Mount| match mount.kind {
@@ -238,10 +243,7 @@ impl Task {
             (!self.cap_add.is_empty(), "cap_add"),
             (!self.devices.is_empty(), "devices"),
             (!self.sysctls.is_empty(), "sysctls"),
-            (
-                self.ulimits.keys().any(|name| !["nofile", "nproc", "stack"].contains(&name.as_str())),
-                "ulimits",
-            ),
+            (self.privileged_ulimits().next().is_some(), "ulimits"),
         ];
         let setting = settings.iter().find(|(is_set, _)| *is_set).map(|(_, name)| name.to_string());
         setting.or_else(|| {
