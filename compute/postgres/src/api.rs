@@ -283,7 +283,9 @@ async fn credentials(
     caller: Caller,
     Path(name): Name,
 ) -> Reply<PostgresCredentials> {
-    let settings = servers.open(&name).await.map_err(refusal)?.settings;
+    let Server { workload, settings } = servers.open(&name).await.map_err(refusal)?;
+    servers.check_password(&workload, &name).await.map_err(refusal)?;
+
     tracing::info!(user = caller.identity.principal.0, database = name, "read the password of a database");
     Ok(Json(PostgresCredentials {
         user: name.clone(),

@@ -1,17 +1,19 @@
 //! Connects clients to servers: apps through a shared network, and all others through the `postgres` gateway.
 
 use crate::server::{PORT, SERVICE, Settings, host_name};
-use crate::service::{Choices, Servers, find};
+use crate::service::{Choices, Servers, find, history_in};
+use crate::state::Rewound;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_gateway_postgres::{Listening, Upstream, Upstreams};
+use stead_log::Draft;
 use stead_module::auth::Caller;
 use stead_module::{Failure, async_trait, codes};
 use stead_scheduler::managed::Databases;
-use stead_workload::{Instance, Phase, Task, Workload};
+use stead_workload::{Deployment, Instance, Phase, Task, Workload};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -112,6 +114,38 @@ impl Databases for Clients {
         }
         Ok(())
     }
+
+    async fn save_passwords(&self, name: &str) -> Result<(), Failure> {
+        if let Ok(workload) = find(&*self.0.scheduler.snapshot()?, name) {
+            self.0.save_passwords(workload).await;
+        }
+        Ok(())
+    }
+
+    async fn stage_restore(
+        &self,
+        server: &Workload,
+        volume: &str,
+        snapshot: &str,
+    ) -> Result<(Deployment, Vec<Draft>), Failure> {
+        let servers = &self.0;
+        let settings = servers.next_lineage(&servers.load(server).await?.settings)?;
+
+        let history = history_in(&servers.view(), &settings.lineage)?;
+        let source = history.lineages.iter().find(|stored| stored.volume.name == volume);
+        let found =
+            source.and_then(|stored| stored.volume.snapshots.iter().find(|(name, _)| name == snapshot));
+        let to = found.map(|(_, time)| *time).ok_or_else(|| {
+            Failure::new(crate::NOT_FOUND, format!("database {} has no snapshot {snapshot}", settings.name))
+        })?;
+
+        let target = settings.lineage.volume();
+        let clone = servers.volumes.prepare_clone(&servers.system, volume, Some(snapshot), &target).await?;
+        let mut events = clone.into_events().await?;
+        let description = servers.describe(&servers.system, &settings, &Rewound { to }, None)?;
+        events.extend(description.into_events().await?);
+        Ok((settings.deployment(), events))
+    }
 }
 
 #[async_trait]
@@ -125,10 +159,12 @@ impl Upstreams for Clients {
         if !scheduler.is_on_overlay() {
             return Err("this node cannot reach managed databases; start it with `--enable apps`".into());
         }
+        scheduler.record_outside_client(name).await.map_err(|failure| failure.message)?;
+
         loop {
             let snapshot = scheduler.snapshot().map_err(|failure| failure.message)?;
             let workload = find(&snapshot, name).map_err(|failure| failure.message)?;
-            if let Some(instance) = serving(workload) {
+            if let Some(instance) = serving(workload).filter(|_| !snapshot.is_restoring(name)) {
                 let address = SocketAddr::from((scheduler.addresses.instance(workload, instance), PORT));
                 // Until the instance is ready, an open port may only mean that the server is recovering.
                 let may_connect = instance.ready || Instant::now() + CONNECT_TIMEOUT >= deadline;
@@ -136,9 +172,10 @@ impl Upstreams for Clients {
                     && let Ok(Ok(stream)) = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await
                 {
                     let (app, serial) = (workload.id, instance.serial);
+                    let name = name.to_owned();
                     return Ok((
                         stream,
-                        Box::pin(async move { wait_until_gone(&scheduler, app, serial).await }),
+                        Box::pin(async move { wait_until_gone(&scheduler, &name, app, serial).await }),
                     ));
                 }
             }
@@ -154,10 +191,20 @@ impl Upstreams for Clients {
 }
 
 /// If an instance's node has failed, nothing else would end its connections.
-async fn wait_until_gone(scheduler: &stead_scheduler::Scheduler, app: u64, serial: u32) {
+async fn wait_until_gone(scheduler: &stead_scheduler::Scheduler, name: &str, app: u64, serial: u32) {
     while let Ok(snapshot) = scheduler.snapshot() {
         let mut instances = snapshot.active().filter(|one| one.id == app).flat_map(|one| &one.instances);
         if !instances.any(|one| one.serial == serial && one.is_live()) {
+            return;
+        }
+
+        // A connection that began during a rolling upgrade could not be recorded then.
+        if let Err(failure) = scheduler.record_outside_client(name).await {
+            tracing::warn!(
+                database = name,
+                error = failure.message,
+                "cannot record a client, so its connection ends"
+            );
             return;
         }
         scheduler.changed(snapshot.revision).await;

@@ -9,6 +9,7 @@ mod archive;
 mod clients;
 mod history;
 mod maintenance;
+mod passwords;
 mod resource;
 mod server;
 mod service;

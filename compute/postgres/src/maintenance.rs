@@ -14,7 +14,7 @@ use stead_event::Timestamp;
 use stead_metrics::prometheus_client::metrics::gauge::Gauge;
 use stead_module::{Failure, health};
 use stead_volumes::ROLLBACK_SNAPSHOT_PREFIX;
-use stead_workload::{Workload, database_of};
+use stead_workload::{DataSnapshot, Workload, database_of};
 use tokio::time::{Instant, timeout};
 
 /// A recovery replays the WAL since the last base, so more bases make it faster and take more space.
@@ -109,6 +109,8 @@ async fn maintain(servers: &Servers, workload: &Workload) -> Result<(Duration, O
     let [segment, archived, is_failing] = Vec::from_iter(status.split('|'))[..] else {
         return Err(Failure::new(HISTORY, "its server's status is unreadable"));
     };
+    // This precedes the base, so that the saved passwords are never older than those of a base.
+    servers.save_passwords(workload).await;
     context.caught_up().await?;
     let (history, secs) =
         (history_in(&servers.view(), lineage)?, history_secs_in_force(&servers.view(), lineage)?);
@@ -146,22 +148,30 @@ async fn expire(
         return Ok(());
     };
     let (volumes, current) = (&servers.volumes, &server.settings.lineage);
+    // This is read after the history, so it knows the owner of every snapshot there.
+    let state = servers.scheduler.snapshot()?;
     for stored in &history.lineages {
         let volume = &stored.volume;
+        let kept = state.client_snapshots(&volume.name);
         let is_superseded = stored.lineage.millis < first.lineage.millis;
         let has_failed = stored.bases.is_empty() && volume.created <= cutoff;
-        if stored.lineage != *current && (is_superseded || has_failed) {
+        if stored.lineage != *current && (is_superseded || has_failed) && kept.is_empty() {
             volumes.delete(&servers.system, &volume.name, true).await?;
             continue;
         }
         let bases = stored.bases.iter().take_while(|base| base.snapshot != oldest.snapshot);
-        let bases = bases.filter(|_| stored.lineage == first.lineage).map(|base| &base.snapshot);
+        let bases =
+            bases.filter(|_| stored.lineage.millis <= first.lineage.millis).map(|base| &base.snapshot);
         // The scheduler takes these before each restart, and needs them only until that has succeeded.
         let rollbacks = volume
             .snapshots
             .iter()
             .filter(|(name, at)| name.starts_with(ROLLBACK_SNAPSHOT_PREFIX) && *at <= cutoff);
-        for snapshot in Vec::from_iter(bases.chain(rollbacks.map(|(name, _)| name))) {
+        let abandoned = volume
+            .snapshots
+            .iter()
+            .filter(|(name, _)| name.starts_with(DataSnapshot::DATABASE_PREFIX) && !kept.contains(name));
+        for snapshot in Vec::from_iter(bases.chain(rollbacks.chain(abandoned).map(|(name, _)| name))) {
             volumes.delete_snapshot(&servers.system, &volume.name, snapshot).await?;
         }
     }

@@ -257,6 +257,7 @@ impl Resource for Databases {
         let mut settings = servers.new_settings(name, old.program.clone(), old.memory_bytes);
         if name == item.name {
             settings.password = old.password;
+            settings.password_id = old.password_id;
         }
         let settings = servers.resolve(&scope.caller, &settings).await.map_err(refusal)?;
         if let Program::Image(_, images) = &old.program {

@@ -82,11 +82,13 @@ pub struct Settings {
     pub memory_bytes: Option<u64>,
     /// Hexadecimal, so that it needs no quoting in SQL or in a URL.
     pub password: String,
+    /// Random, and replaced with the password. The server sets the password only when this value changes.
+    pub password_id: String,
     pub lineage: Lineage,
     pub recovery: Recovery,
     /// The nonce of the revision that discards the `ALTER SYSTEM` settings.
     pub reset: String,
-    /// Random. A new value makes the server restart, and apply its name and password.
+    /// Random. A new value makes the server restart, and apply its name.
     pub nonce: String,
 }
 
@@ -105,6 +107,7 @@ impl Settings {
                 program,
                 memory_bytes: task.memory_bytes,
                 password: variable("STEAD_PASSWORD")?,
+                password_id: variable("STEAD_PASSWORD_ID").unwrap_or_default(),
                 lineage: Lineage::parse(&task.mounts_of(MountKind::Volume).next()?.source)?,
                 recovery: Recovery {
                     target: variable("STEAD_TARGET")?,
@@ -132,6 +135,7 @@ impl Settings {
             ("STEAD_DATABASE", self.name.clone()),
             ("STEAD_LINEAGE", self.lineage.key()),
             ("STEAD_PASSWORD", self.password.clone()),
+            ("STEAD_PASSWORD_ID", self.password_id.clone()),
             ("STEAD_REVISION", self.nonce.clone()),
             ("STEAD_RESET", self.reset.clone()),
             ("STEAD_TARGET", self.recovery.target.clone()),
@@ -215,6 +219,7 @@ impl Settings {
         Deployment {
             services: [(SERVICE.into(), Definition { service, task })].into(),
             timeout_secs: Some(ROLLOUT_TIMEOUT_SECS),
+            ..Deployment::default()
         }
     }
 }

@@ -7,6 +7,8 @@ state=/stead/data
 wal=/stead/wal/$STEAD_LINEAGE
 password=$STEAD_PASSWORD
 unset STEAD_PASSWORD
+# The node keeps the roles' current passwords here. See passwords.rs for the format.
+saved=/stead/wal/passwords
 
 # Replaces a file of the volume atomically.
 record() {
@@ -41,6 +43,7 @@ begin_lineage() {
     rm -rf "$PGDATA/recovery.signal" "$PGDATA/standby.signal" "$state/recovery.log" "$PGDATA"/pg_replslot/*
     if [ -n "$STEAD_TARGET" ]; then : > "$PGDATA/recovery.signal"; fi
     if [ -e /stead/settings.conf ]; then cat /stead/settings.conf > "$PGDATA/postgresql.auto.conf"; fi
+    : > "$state/copied"
     sync -f "$state"
     record lineage "$STEAD_LINEAGE"
 }
@@ -76,6 +79,39 @@ check_recovery() {
     record recovered "$STEAD_LINEAGE"
 }
 
+run_sql() {
+    PGOPTIONS='-c default_transaction_read_only=off' psql -Xq -v ON_ERROR_STOP=1 "$@"
+}
+
+# An earlier state has earlier passwords, which may have been replaced because they leaked.
+# The saved ones apply, unless the replay has passed the time at which they were saved.
+keep_passwords() {
+    run_sql -v "target=$STEAD_TARGET" -v "since=$(sed -n 3p "$saved")" << EOF
+\\set saved \`sed -n 2p $saved\`
+select format('alter role %I password %L', key, value) from json_each_text(:'saved') join pg_authid on rolname = key
+    where value is distinct from rolpassword
+    and coalesce(nullif(:'target', '')::timestamptz <= to_timestamp(:since), true) \\gexec
+EOF
+    record password "$(sed -n 1p "$saved")"
+}
+
+# Stead's password is set once, so that a password from the owner's ALTER ROLE stays.
+set_password() {
+    if [ -e "$state/copied" ] && [ -s "$saved" ]; then
+        keep_passwords
+    elif [ -e "$state/copied" ] && [ -z "$STEAD_PASSWORD_ID" ]; then
+        # Nothing tells which of Stead's passwords this copy has.
+        record password unknown
+    fi
+    if [ "$(recorded password)" != "$STEAD_PASSWORD_ID" ] || [ "$(recorded name)" != "$STEAD_DATABASE" ]; then
+        run_sql -v "new=$STEAD_DATABASE" << EOF
+set password_encryption = 'scram-sha-256';
+alter role :"new" password '$password';
+EOF
+        record password "$STEAD_PASSWORD_ID"
+    fi
+}
+
 # Recovers the data, and gives the owner and its database their name and password. No client can connect yet.
 set_up() {
     if [ "$STEAD_RESET" = "$STEAD_REVISION" ] && [ -s "$PGDATA/postgresql.auto.conf" ]; then
@@ -104,21 +140,21 @@ set_up() {
         sleep 0.05
     done
     check_recovery
-    PGOPTIONS='-c default_transaction_read_only=off' \
-        psql -Xq -v ON_ERROR_STOP=1 -v "old=$(recorded name)" -v "new=$STEAD_DATABASE" << EOF
+    run_sql -v "old=$(recorded name)" -v "new=$STEAD_DATABASE" << EOF
 select format('alter role %I rename to %I', :'old', :'new')
     from pg_roles where rolname = :'old' and :'new' not in (select rolname from pg_roles) \\gexec
 select format('alter database %I rename to %I', :'old', :'new')
     from pg_database where datname = :'old' and :'new' not in (select datname from pg_database) \\gexec
 select format('create role %I', :'new') where :'new' not in (select rolname from pg_roles) \\gexec
-set password_encryption = 'scram-sha-256';
-alter role :"new" login superuser password '$password';
+alter role :"new" login superuser;
 select format('create database %I owner %I', :'new', :'new')
     where :'new' not in (select datname from pg_database) \\gexec
 EOF
+    set_password
     kill -INT $server
     wait $server
     trap 'exit 1' INT TERM
+    rm -f "$state/copied"
     record name "$STEAD_DATABASE"
     record revision "$STEAD_REVISION"
 }

@@ -168,6 +168,7 @@ impl Servers {
             program,
             memory_bytes: memory_bytes.filter(|bytes| *bytes > 0),
             password: self.random::<20>(),
+            password_id: self.random::<8>(),
             lineage: Lineage {
                 database: name.to_owned(),
                 id: self.random::<4>(),
@@ -364,18 +365,23 @@ impl Servers {
         self.undo_creation(&settings, result).await
     }
 
-    /// Returns the time that undoes it.
-    pub async fn rewind(&self, caller: &Caller, name: &str, to: Timestamp) -> Result<Timestamp, Failure> {
-        let original = self.open(name).await?;
-        let newest = history_in(&self.view(), &original.settings.lineage)?.lineages.pop();
-        let mut settings = Settings {
-            recovery: Recovery::default(),
-            nonce: self.random::<8>(),
-            ..original.settings.clone()
-        };
+    /// The settings of a database's next lineage.
+    pub fn next_lineage(&self, current: &Settings) -> Result<Settings, Failure> {
+        let newest = history_in(&self.view(), &current.lineage)?.lineages.pop();
+        let mut settings =
+            Settings { recovery: Recovery::default(), nonce: self.random::<8>(), ..current.clone() };
+
         // Names give lineages their order, whatever the clock does.
         let earliest = newest.map_or(0, |stored| stored.lineage.millis + 1);
         settings.lineage.millis = earliest.max(self.host.context().now().as_micros() / 1000);
+        Ok(settings)
+    }
+
+    /// Returns the time that undoes it.
+    pub async fn rewind(&self, caller: &Caller, name: &str, to: Timestamp) -> Result<Timestamp, Failure> {
+        let original = self.open(name).await?;
+        self.save_passwords(&original.workload).await;
+        let mut settings = self.next_lineage(&original.settings)?;
         let (description, replaces) =
             (self.describe(caller, &settings, &Rewound { to }, None)?, original.workload.status.current);
         Box::pin(self.deploy_copy(caller, (&original, Some(to)), &mut settings, replaces, description))
@@ -414,6 +420,7 @@ impl Servers {
         }
         if choices.new_password {
             settings.password = self.random::<20>();
+            settings.password_id = self.random::<8>();
             changes.push("a new password".into());
         }
         changes.extend(choices.reset_settings.then(|| "the default settings".to_owned()));

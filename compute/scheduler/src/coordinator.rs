@@ -5,13 +5,15 @@
 use crate::rpc::{ComputeDataStep, Survey};
 use crate::state::{Deleted, PeersChanged, Planned, RestoreRequested, SUBJECT, UpdateBegun, key};
 use crate::{Scheduler, Settings, Snapshot};
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_module::state::{EventKind, Position};
 use stead_module::{Failure, codes};
 use stead_runtime::TaskKind;
-use stead_workload::{Decision, Kind, Node, Phase, Usage, Workload, plan, plan_gang};
+use stead_workload::{
+    DataSnapshot, Decision, Kind, Node, Phase, Usage, Workload, database_of, plan, plan_gang,
+};
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -105,13 +107,21 @@ impl Coordinator {
         if let Some(gang) = snapshot.gangs.get(&workload.id) {
             return plan_gang(workload, gang, nodes, others);
         }
-        let data = snapshot.data_of(workload.kind, &workload.name);
+
+        // A database's server stops as for a restore of its own, but the app that asked for it performs the restore.
+        let mut data = snapshot.data_of(workload.kind, &workload.name);
+        if data.restore.is_none()
+            && database_of(&workload.name).is_some_and(|name| snapshot.is_restoring(name))
+        {
+            data.restore = Some(DataSnapshot::default());
+            let decision = plan(workload, nodes, others, false, Some(&data));
+            return Decision { is_data_step_due: false, ..decision };
+        }
+
         // An update that stopped its services for a snapshot which cannot be recorded would never restart them.
         let is_protected = workload.kind == Kind::App
             && (!data.needs_snapshot(workload) || self.can_record_snapshots().await);
-        let none = BTreeSet::new();
-        let exposed = snapshot.exposed.get(&workload.id).unwrap_or(&none);
-        plan(workload, nodes, others, self.is_overdue(workload), is_protected.then_some(&data), exposed)
+        plan(workload, nodes, others, self.is_overdue(workload), is_protected.then_some(&data))
     }
 
     /// False after an upgrade with all nodes stopped, until each member has started and reported its features.
@@ -153,6 +163,12 @@ impl Coordinator {
         if peers != snapshot.peers {
             self.commit(&mut revision, &PeersChanged { peers }).await?;
         }
+        if self.scheduler.records_clients() {
+            for event in snapshot.unrecorded_clients() {
+                self.commit(&mut revision, &event).await?;
+            }
+        }
+
         let mut workloads: Vec<_> = snapshot.active().cloned().collect();
         for index in 0..workloads.len() {
             let (workload, queue) =
@@ -179,7 +195,7 @@ impl Coordinator {
             if is_data_step_due {
                 self.start_data_step(workload, &survey.nodes);
             }
-            if let Some(change) = change {
+            if let Some(change) = self.scheduler.with_layers(workload, change) {
                 let mut transaction = self.scheduler.host.state().transaction(&self.scheduler.system);
                 transaction.expect(SUBJECT, revision);
                 transaction.append(SUBJECT, &Planned { key: key.clone(), change: change.clone() })?;

@@ -30,6 +30,17 @@ pub trait Databases: Send + Sync {
 
     /// Tells a task how to connect. Fails until the database accepts connections.
     async fn configure_client(&self, name: &str, task: &mut Task) -> Result<(), Failure>;
+
+    /// Lets a later restore keep the current passwords. A server that does not respond is skipped.
+    async fn save_passwords(&self, name: &str) -> Result<(), Failure>;
+
+    /// The revision that runs a server on a clone of a snapshot, and the events that must be committed with it.
+    async fn stage_restore(
+        &self,
+        server: &Workload,
+        volume: &str,
+        snapshot: &str,
+    ) -> Result<(Deployment, Vec<Draft>), Failure>;
 }
 
 /// Fails if an app runs a database or a language model.

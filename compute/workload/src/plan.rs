@@ -13,7 +13,6 @@ use crate::{
     AppData, Change, Condition, DataSnapshot, FIRST_INSTANCE_ADDRESS, Instance, Node, Observed, Phase,
     Placement, Service, State, Usage, Workload,
 };
-use std::collections::BTreeSet;
 
 struct Planner<'a> {
     before: &'a Workload,
@@ -22,8 +21,6 @@ struct Planner<'a> {
     others: &'a Usage,
     /// `None` if the cluster cannot take snapshots for this workload.
     data: Option<&'a AppData>,
-    /// The services that clients reach without a published port.
-    exposed: &'a BTreeSet<String>,
     /// The first thing that the workload is waiting for.
     waiting: Option<String>,
     decision: Decision,
@@ -41,20 +38,18 @@ pub struct Decision {
 }
 
 /// Decides the next change, if any. `others` has the reservations of all other workloads, and `overdue` says that the
-/// rollout has exceeded its time limit. With `data`, an update protects the app's volumes. `exposed` names the
-/// services that clients reach without a published port.
+/// rollout has exceeded its time limit. With `data`, an update protects the app's volumes and databases.
 pub fn plan(
     workload: &Workload,
     nodes: &[Node],
     others: &Usage,
     overdue: bool,
     data: Option<&AppData>,
-    exposed: &BTreeSet<String>,
 ) -> Decision {
     if workload.is_finished() {
         return Decision::default();
     }
-    let mut planner = Planner { data, exposed, ..Planner::new(workload, nodes, others) };
+    let mut planner = Planner { data, ..Planner::new(workload, nodes, others) };
     planner.observe();
     planner.expire_destinations();
     planner.evict();
@@ -118,14 +113,12 @@ fn difference(workload: &Workload, after: Workload) -> Option<Change> {
 
 impl<'a> Planner<'a> {
     fn new(workload: &'a Workload, nodes: &'a [Node], others: &'a Usage) -> Self {
-        static NONE: BTreeSet<String> = BTreeSet::new();
         Self {
             before: workload,
             after: workload.clone(),
             nodes,
             others,
             data: None,
-            exposed: &NONE,
             waiting: None,
             decision: Decision::default(),
         }
@@ -242,7 +235,14 @@ impl<'a> Planner<'a> {
                 && self.place(name, service, |other| other.service == **name).is_ok()
         };
         let names: Vec<_> = workload.services().filter(is_replaced).map(|(name, _)| name).collect();
-        self.decision.is_data_step_due = self.stop_in_order(|instance| names.contains(&&instance.service));
+        let are_stopped = self.stop_in_order(|instance| names.contains(&&instance.service));
+
+        // A service that the update removes can also write until it has exited.
+        let is_leaving = |instance: &Instance| {
+            let is_removed = !workload.services().any(|(name, _)| *name == instance.service);
+            is_removed && !instance.is_one_off()
+        };
+        self.decision.is_data_step_due = are_stopped && !self.after.instances.iter().any(is_leaving);
         self.waiting = Some("waiting for a snapshot of its volumes".into());
     }
 
@@ -315,8 +315,10 @@ impl<'a> Planner<'a> {
         let siblings =
             self.select(|instance| instance.service == name && instance.is_live() && !instance.is_one_off());
         let is_updating = siblings.iter().any(|other| !other.ready);
-        let is_blocked =
-            service.stop_first && siblings.iter().any(|other| other.index == index && other.stopping);
+        // Only one instance at a time can have the writable layer.
+        let layer_node = self.before.layer_node(name, index);
+        let is_blocked = (service.stop_first || layer_node.is_some())
+            && siblings.iter().any(|other| other.index == index && other.stopping);
         if (serving.is_some() && is_updating)
             || is_blocked
             || service.parallel.is_some_and(|limit| siblings.len() >= limit as usize)
@@ -324,7 +326,7 @@ impl<'a> Planner<'a> {
             return Ok(());
         }
         self.unmet_dependency(service).map_or(Ok(()), Err)?;
-        let placement = self.place(name, service, |_| false);
+        let placement = self.place_near_layer(name, service, layer_node, |_| false);
         if let Some(old) = serving.filter(|_| service.stop_first || placement.is_err()) {
             self.place(name, service, |other| other.serial == old.serial)?;
             self.stop(old.serial);

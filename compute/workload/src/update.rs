@@ -2,8 +2,11 @@
 //!
 //! An update takes a snapshot of all volumes before any new instance starts. Changing these functions changes the fold.
 
-use crate::sharing::reachable;
-use crate::{Instance, Phase, Service, Workload, sparse_record};
+mod recovery;
+
+pub(crate) use recovery::Recovery;
+
+use crate::{Phase, Service, Workload, sparse_record};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Snapshots that are kept for each app.
@@ -24,9 +27,27 @@ sparse_record! {
         stopped: BTreeMap<String, u32>,
         /// The host data of the app's earlier installations.
         homes: Vec<Home>,
+        /// For a managed database: the apps that have used it.
+        client_apps: BTreeSet<String>,
+        /// For a managed database: a client has connected through a node's port.
+        has_outside_clients: bool,
+        /// Derived during an update, and not stored: the managed databases of the stable revision, by name.
+        #[serde(skip)]
+        databases: BTreeMap<String, LinkedDatabase>,
+        /// Likewise: the services in the host's network, which clients can reach before they are ready.
+        #[serde(skip)]
+        on_host_network: BTreeSet<String>,
     }
 
-    /// Snapshots of an app's volumes that have one name.
+    /// A managed database that an app uses.
+    pub struct LinkedDatabase {
+        /// The volume that has its current data.
+        volume: String,
+        /// Its other clients, as phrases for a message.
+        other_clients: Vec<String>,
+    }
+
+    /// Snapshots of an app's volumes and managed databases, from one moment.
     #[schemars(rename = "AppSnapshot")]
     pub struct DataSnapshot {
         /// The name in each volume.
@@ -37,6 +58,10 @@ sparse_record! {
         volumes: BTreeSet<String>,
         /// It was restored, or was taken before a restore. A rollback uses it only if its revision is named.
         superseded: bool,
+        /// The managed databases, each with the volume that has its snapshot.
+        databases: BTreeMap<String, String>,
+        /// Its update records which services keep running. Only such a snapshot is restored automatically.
+        tracks_writers: bool,
     }
 
     /// The progress of a rollout since its snapshot.
@@ -49,6 +74,8 @@ sparse_record! {
         finished: BTreeSet<String>,
         /// The services that have had a ready instance of any revision.
         served: BTreeSet<String>,
+        /// The services that have run with their old settings, or for a one-off command. `None` if that is unknown.
+        writers: Option<BTreeSet<String>>,
     }
 
     /// The node that has a service's host data.
@@ -62,31 +89,20 @@ sparse_record! {
     }
 }
 
-/// The response to a failed rollout.
-#[derive(Debug, PartialEq)]
-pub(crate) enum Recovery {
-    /// No earlier code would start on data that the rollout may have changed.
-    RollBack,
-    /// No client has reached these volumes since the snapshot.
-    Restore(DataSnapshot),
-    /// Either choice could lose data, so the user decides.
-    Hold,
-}
-
 type Services = BTreeMap<String, Service>;
 
 fn has_data(service: &Service) -> bool {
     service.pinned || !service.volumes.is_empty()
 }
 
-/// Whether a service may connect to another. A service that nothing depends on may be used by all, unless it has
-/// dependencies itself, as a front end or a worker does.
-fn uses(all: &Services, (_, client): (&str, &Service), (name, server): (&str, &Service)) -> bool {
-    client.depends_on.contains_key(name) || (!has_dependents(all, name) && server.depends_on.is_empty())
-}
+impl DataSnapshot {
+    /// Starts the name of the snapshot in a database's volume, which the database's own updates must not rotate.
+    pub const DATABASE_PREFIX: &str = "client-";
 
-fn has_dependents(all: &Services, name: &str) -> bool {
-    all.values().any(|other| other.depends_on.contains_key(name))
+    /// Its name in the volume of a managed database.
+    pub fn name_in_database(&self) -> String {
+        format!("{}{}", Self::DATABASE_PREFIX, self.name)
+    }
 }
 
 impl Workload {
@@ -99,18 +115,6 @@ impl Workload {
     /// Whether the rollout adds or changes a service.
     pub(crate) fn changes(&self, name: &str, service: &Service) -> bool {
         self.previous_services().is_some_and(|old| old.get(name).is_none_or(|old| old.hash != service.hash))
-    }
-
-    /// The services whose data one of `clients` can change.
-    pub(crate) fn data_services<'a>(
-        &'a self,
-        clients: impl IntoIterator<Item = &'a str>,
-    ) -> Vec<(&'a str, &'a Service)> {
-        let Some(all) = self.current().map(|revision| &revision.services) else {
-            return Vec::new();
-        };
-        let used = reachable(all, clients, |client, server| uses(all, client, server));
-        used.into_iter().map(|name| (name, &all[name])).filter(|(_, service)| has_data(service)).collect()
     }
 
     /// The pinned services of all retained revisions, newest first.
@@ -135,11 +139,13 @@ impl AppData {
             instance.revision == workload.status.current
                 && workload.service_of(instance).is_some_and(|own| workload.changes(&instance.service, own))
         });
+        let is_stateful = |old: &Services| old.values().any(has_data) || !self.databases.is_empty();
+
         !has_begun
             && self.update.is_none()
             && self.restore.is_none()
             && workload.status.phase != Phase::Removing
-            && workload.previous_services().is_some_and(|old| old.values().any(has_data))
+            && workload.previous_services().is_some_and(is_stateful)
             && workload.services().any(|(name, service)| workload.changes(name, service))
     }
 
@@ -152,7 +158,8 @@ impl AppData {
 
     /// Records the snapshot of an update.
     pub fn begin(&mut self, workload: &Workload, snapshot: DataSnapshot) {
-        self.update = Some(Update { from: snapshot.revision, ..Update::default() });
+        let writers = snapshot.tracks_writers.then(BTreeSet::new);
+        self.update = Some(Update { from: snapshot.revision, writers, ..Update::default() });
         self.snapshots = self.snapshots_with(&snapshot);
         self.observe(workload);
     }
@@ -181,6 +188,11 @@ impl AppData {
                 (is_new && (instance.ready || instance.exit == Some(0)) && !instance.is_one_off()).then(name),
             );
             update.served.extend(instance.ready.then(name));
+
+            // Readiness does not matter here: a collector or a worker writes without receiving any traffic.
+            if let Some(writers) = &mut update.writers {
+                writers.extend((instance.is_live() && (!is_new || instance.is_one_off())).then(name));
+            }
         }
     }
 
@@ -198,70 +210,5 @@ impl AppData {
     /// The latest snapshot of a revision's data.
     pub fn snapshot_of(&self, revision: u32) -> Option<&DataSnapshot> {
         self.snapshots.iter().rfind(|snapshot| snapshot.revision == revision)
-    }
-
-    /// Whether no instance with a service's stable settings runs any more.
-    fn would_restart(workload: &Workload, name: &str) -> bool {
-        let is_old = |instance: &Instance| {
-            instance.service == name
-                && instance.is_live()
-                && !instance.stopping
-                && workload.service_of(instance).is_some_and(|own| !workload.changes(name, own))
-        };
-        workload.previous_services().is_some_and(|old| old.contains_key(name))
-            && !workload.instances.iter().any(is_old)
-    }
-
-    /// A service whose new version may have stopped in the middle of a migration, and whose stable version is in `wanted`.
-    pub fn unfinished_migration(&self, workload: &Workload, wanted: &Services) -> Option<&str> {
-        let (update, old) = self.update.as_ref().zip(workload.previous_services())?;
-        let is_reverted =
-            |name: &str| old.get(name).zip(wanted.get(name)).is_some_and(|(old, new)| old.hash == new.hash);
-        let mut unfinished = update.begun.difference(&update.finished).map(String::as_str);
-        unfinished.find(|name| {
-            is_reverted(name)
-                && Self::would_restart(workload, name)
-                && !workload.data_services([*name]).is_empty()
-        })
-    }
-
-    /// `exposed` names the services that other apps can reach.
-    pub(crate) fn recovery(&self, workload: &Workload, exposed: &BTreeSet<String>) -> Recovery {
-        let (Some(update), Some(current)) = (&self.update, workload.current()) else {
-            return Recovery::RollBack;
-        };
-        let at_risk = workload.data_services(update.begun.iter().map(String::as_str));
-        let was_stopped = |name: &String| {
-            !workload.data_services([name.as_str()]).is_empty() && Self::would_restart(workload, name)
-        };
-        // A one-time migration can also be new, and leave the data to services that have been stopped for the update.
-        let is_waiting =
-            |(name, service): (&String, &Service)| workload.changes(name, service) && was_stopped(name);
-        if at_risk.is_empty() || !current.services.iter().any(is_waiting) {
-            return Recovery::RollBack;
-        }
-        let all = &current.services;
-        let is_entrance = |(name, service): &(&String, &Service)| {
-            update.served.contains(*name) && (service.claims().next().is_some() || exposed.contains(*name))
-        };
-        let entrances = all.iter().filter(is_entrance).map(|(name, _)| name.as_str());
-        let reached = reachable(all, entrances, |(_, client), (name, _)| {
-            update.served.contains(name)
-                && (client.depends_on.contains_key(name) || !has_dependents(all, name))
-        });
-        let old = workload.previous_services().into_iter().flat_map(BTreeMap::values);
-        let known = BTreeSet::from_iter(old.flat_map(|service| service.volumes.iter().cloned()));
-        let volumes =
-            &BTreeSet::from_iter(at_risk.iter().flat_map(|(_, service)| service.volumes.iter().cloned()))
-                & &known;
-        let is_lossless = at_risk.iter().all(|(_, service)| !service.pinned)
-            && reached.iter().all(|name| all[*name].volumes.is_disjoint(&volumes));
-        match self.snapshot_of(update.from) {
-            _ if is_lossless && volumes.is_empty() => Recovery::RollBack,
-            Some(snapshot) if is_lossless && volumes.is_subset(&snapshot.volumes) => {
-                Recovery::Restore(DataSnapshot { volumes, ..snapshot.clone() })
-            }
-            _ => Recovery::Hold,
-        }
     }
 }

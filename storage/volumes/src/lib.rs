@@ -21,6 +21,7 @@ mod checkpoint;
 mod cli;
 mod disk;
 mod export;
+mod group;
 mod inventory;
 mod monitor;
 mod rbd;
@@ -38,6 +39,7 @@ mod worker;
 
 pub use cli::image::upload;
 pub use export::{Completion, Export, ExportInfo, ExportName};
+pub use group::FrozenGroup;
 pub use inventory::{VolumeSummary, volumes_in};
 pub use overlay::fuzz_record;
 pub use reserved::{Freezer, Reservations};

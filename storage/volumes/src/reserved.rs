@@ -1,10 +1,12 @@
 //! Volumes that a workload owns. Its client reconnects transparently, so nobody else may change them in between.
 
 use crate::disk::Disk;
+use crate::group::Freeze;
 use crate::service::Volumes;
 use crate::state::Created;
 use crate::{IN_USE, NOT_FOUND};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::sync::Arc;
 use stead_module::auth::Caller;
 use stead_module::resources::trash;
@@ -23,12 +25,20 @@ pub trait Freezer: Send + Sync {
 }
 
 impl Volumes {
+    /// Freezes a volume if this node has mounted it. A second freeze would wait for a group's, so it shares that one.
+    pub(crate) async fn freeze(&self, name: &str) -> std::io::Result<Option<Freeze>> {
+        if let Some(freeze) = self.freezes.find(name) {
+            return Ok(Some(freeze));
+        }
+        let Some(freezer) = self.host.registry().service::<Arc<dyn Freezer>>() else {
+            return Ok(None);
+        };
+        Ok(freezer.freeze(name).await?.map(|guard| Arc::new(Mutex::new(guard))))
+    }
+
     /// Writes a checkpoint that includes the page cache of the workload. A broken file system can still be copied.
     pub(crate) async fn sync_frozen(&self, disk: &Disk) -> Result<(), Failure> {
-        let frozen = match self.host.registry().service::<Arc<dyn Freezer>>() {
-            Some(freezer) => freezer.freeze(&disk.name).await,
-            None => Ok(None),
-        };
+        let frozen = self.freeze(&disk.name).await;
         if let Err(error) = &frozen {
             tracing::warn!(volume = disk.name, %error, "cannot freeze the file system; the copy has only synced files");
         }
@@ -36,7 +46,7 @@ impl Volumes {
     }
 
     /// The workload that has reserved a volume, as `KIND NAME`.
-    fn user_of(&self, name: &str) -> Result<Option<String>, Failure> {
+    pub(crate) fn user_of(&self, name: &str) -> Result<Option<String>, Failure> {
         let reservations = self.host.registry().service::<Reservations>();
         reservations.map_or(Ok(None), |reservations| (reservations.0)(name))
     }

@@ -2,6 +2,7 @@
 
 use crate::attach::Claims;
 use crate::disk::CHECKPOINT_BYTES;
+use crate::group::Freezes;
 use crate::monitor::Monitor;
 use crate::overlay::Overlay;
 use crate::state::{Image, SNAPSHOTS, VOLUMES, Volume, snapshot_key};
@@ -21,6 +22,7 @@ pub struct Volumes {
     pub(crate) host: Host,
     pub(crate) journals: Arc<Journals>,
     pub(crate) claims: Claims,
+    pub(crate) freezes: Freezes,
     pub(crate) monitor: Monitor,
     /// The caller of background work.
     pub(crate) system: Caller,
@@ -65,10 +67,12 @@ impl Volumes {
             host: host.clone(),
             journals: Journals::start(host, stead_journal::LEASE),
             claims: Claims::default(),
+            freezes: Freezes::default(),
             monitor: Monitor::new(host),
             system: Caller::new(Identity::local(host.name()), Default::default()),
         });
         volumes.serve_peers();
+        volumes.serve_freezes();
         let this = volumes.clone();
         host.health_check(move || this.checks());
         let this = volumes.clone();

@@ -213,6 +213,10 @@ def test_an_update_that_damages_the_data_and_exits_is_undone(home, app):
     home.write(app, "before-update")
     done = home.update(app, "exits", f"{DAMAGE[app]}\nexit 1")
     assert done.returncode != 0 and "rolled back" in done.stderr, done.stderr
+    if app == "wordpress":
+        # Its database has kept running, so only the owner may restore it.
+        assert "could take back writes of db" in done.stderr
+        stead(home.node, "app", "rollback", app, "--with-data")
     eventually(lambda: home.is_intact(app))
     home.write(app, "after-update")
     # The failed choice is forgotten.

@@ -49,11 +49,10 @@ def read(node, *paths, service="web"):
 
 @pytest.mark.essential
 def test_a_failed_update_that_never_served_restores_the_data(node, tmp_path):
-    database = service(SERVE, volumes=["rows:/rows"])
-    web = lambda script: service(script, depends_on=["db"], ports=["8090:80"])
-    deploy(node, tmp_path, {"db": database, "web": web(OLD)})
+    proxy = service(SERVE, volumes=["rows:/rows"], depends_on=["web"], ports=["8090:80"])
+    deploy(node, tmp_path, {"proxy": proxy, "web": service(OLD)})
     shell(node, "site", "web", "echo unsynced > /data/last")
-    failed = deploy(node, tmp_path, {"db": database, "web": web(BROKEN)}, check=False)
+    failed = deploy(node, tmp_path, {"proxy": proxy, "web": service(BROKEN)}, check=False)
     assert "rolled back to revision 1" in failed.stderr and "volumes return" in failed.stderr
     assert read(node, "/data/schema", "/data/last") == ["1", "unsynced"] and "corrupted" not in stead(node, "app", "logs", "site").stdout
     snapshots = node.json("app", "show", "site")["snapshots"]

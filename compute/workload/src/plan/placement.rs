@@ -19,7 +19,8 @@ impl Planner<'_> {
         if self.after.kind == Kind::App && had_home && self.home_of(name, service).is_none() {
             return Err(format!(
                 "its host data is on a node that is no longer a member; once a member has the data, run \
-                 `stead app update {0}`; to start without it, run `stead app down {0}` and deploy the app again",
+                 `stead app update {0} --no-pull`; to start without it, run `stead app down {0}` \
+                 and deploy the app again",
                 self.after.name
             ));
         }
@@ -41,6 +42,17 @@ impl Planner<'_> {
         &self,
         name: &str,
         service: &Service,
+        without: impl Fn(&Instance) -> bool,
+    ) -> Result<Placement, String> {
+        self.place_near_layer(name, service, None, without)
+    }
+
+    /// Like [`Self::place`], but prefers the node that has the replica's writable layer.
+    pub(super) fn place_near_layer(
+        &self,
+        name: &str,
+        service: &Service,
+        layer_node: Option<&str>,
         without: impl Fn(&Instance) -> bool,
     ) -> Result<Placement, String> {
         self.check_home(name, service)?;
@@ -69,8 +81,21 @@ impl Planner<'_> {
         }
         let replicas = others.iter().filter(|other| other.service == name && !other.stopping);
         let replicas: Vec<_> = replicas.map(|other| other.node.as_str()).collect();
-        let place = |needs, home: Option<&String>| {
-            place(self.after.kind, needs, self.nodes, &usage, &replicas, home.map(String::as_str))
+        let place = |needs: &Needs, home: Option<&String>| -> Result<Placement, String> {
+            let place_on =
+                |node: Option<&str>| place(self.after.kind, needs, self.nodes, &usage, &replicas, node);
+            let best = place_on(home.map(String::as_str))?;
+
+            // An instance follows its devices, so it would leave a node with fewer of them again.
+            let remote = |id: &str| {
+                self.nodes.iter().find(|node| node.id == id).map(|node| remote_devices(needs, node))
+            };
+            let preferred = layer_node
+                .filter(|node| home.is_none() && *node != best.node && remote(node) <= remote(&best.node));
+            Ok(match preferred.map(|node| place_on(Some(node))) {
+                Some(Ok(near)) => Placement { reason: "its writable layer is on this node".into(), ..near },
+                _ => best,
+            })
         };
         let group = self.group(name);
         if !homes.is_empty() || group.len() < 2 {

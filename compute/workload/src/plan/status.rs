@@ -39,7 +39,7 @@ impl Planner<'_> {
             && workload
                 .service_of(instance)
                 .is_some_and(|own: &Service| workload.changes(&instance.service, own))
-            && !workload.data_services([instance.service.as_str()]).is_empty()
+            && self.data.is_some_and(|data| data.reaches_data(workload, &instance.service))
     }
 
     /// Returns to the stable revision if that is safe.
@@ -47,14 +47,14 @@ impl Planner<'_> {
         let recovery = self.data.map_or(Recovery::RollBack, |data| {
             let mut data = data.clone();
             data.observe(&self.after);
-            data.recovery(&self.after, self.exposed)
+            data.recovery(&self.after)
         });
         let status = &mut self.after.status;
         if status.message.is_empty() {
             status.message = "the instances were not ready within the time limit".into();
         }
         let stable = status.stable.filter(|stable| *stable != status.current);
-        let Some(stable) = stable.filter(|_| recovery != Recovery::Hold) else {
+        let Some(stable) = stable.filter(|_| !matches!(recovery, Recovery::Hold(_))) else {
             return Phase::Failed;
         };
         let mut reason = format!("revision {} failed: {}", status.current, status.message);

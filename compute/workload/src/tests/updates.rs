@@ -1,5 +1,7 @@
 //! The planner with snapshots and restores, as the coordinator and the fold apply its decisions.
 
+mod model;
+
 use super::*;
 
 struct App {
@@ -31,7 +33,7 @@ impl App {
     fn step(&mut self) -> bool {
         self.simulation.report();
         let Simulation { workload, nodes } = &mut self.simulation;
-        let decision = plan(workload, nodes, &Usage::default(), false, Some(&self.data), &BTreeSet::new());
+        let decision = plan(workload, nodes, &Usage::default(), false, Some(&self.data));
         let is_active = decision.change.is_some() || decision.is_data_step_due;
         for new in decision
             .change
@@ -48,6 +50,7 @@ impl App {
         self.data.observe(workload);
         let mut snapshot = DataSnapshot {
             name: format!("{}-{}", workload.last_serial, self.restores),
+            tracks_writers: true,
             ..DataSnapshot::default()
         };
         match (decision.restore, decision.is_data_step_due) {
@@ -81,23 +84,37 @@ fn exposed(mut service: Service, dependency: &str) -> Service {
     service
 }
 
-fn site(hash: &str) -> [(&'static str, Service); 3] {
-    let web = exposed(service(hash, 1, Some("files")), "db");
-    [("proxy", exposed(service("1", 1, None), "web")), ("web", web), ("db", service("1", 1, Some("rows")))]
+fn site(hash: &str) -> [(&'static str, Service); 2] {
+    [("proxy", exposed(service("1", 1, None), "web")), ("web", service(hash, 1, Some("files")))]
 }
 
 #[test]
-fn a_failed_update_restores_only_data_that_no_client_has_reached() {
+fn a_failed_update_restores_data_whose_writers_were_stopped() {
     let mut app = App::new(&site("1"));
     app.deploy(&site("bad"));
     assert_eq!(app.settle(), (Phase::Running, 1, 1));
+}
 
-    let with_api = |hash| [&site(hash)[..], &[("api", exposed(service("1", 1, None), "db"))]].concat();
-    let mut app = App::new(&with_api("1"));
-    app.deploy(&with_api("bad"));
+#[test]
+fn a_service_that_kept_running_prevents_a_restore_without_any_dependency() {
+    for volume in ["files", "rows"] {
+        let services = |hash| [&site(hash)[..], &[("collector", service("1", 1, Some(volume)))]].concat();
+        let mut app = App::new(&services("1"));
+        app.deploy(&services("bad"));
+        assert_eq!(app.settle(), (Phase::Failed, 2, 0));
+
+        let workload = &app.simulation.workload;
+        assert_eq!(app.data.hold_reason(workload).unwrap(), "a restore could take back writes of collector");
+        assert_eq!(app.data.unfinished_migration(workload, &workload.revisions[0].services), Some("web"));
+    }
+}
+
+#[test]
+fn a_service_in_the_host_network_has_clients_before_it_is_ready() {
+    let mut app = App::new(&site("1"));
+    app.data.on_host_network.insert("web".into());
+    app.deploy(&site("bad"));
     assert_eq!(app.settle(), (Phase::Failed, 2, 0));
-    let workload = &app.simulation.workload;
-    assert_eq!(app.data.unfinished_migration(workload, &workload.revisions[0].services), Some("web"));
 }
 
 #[test]
