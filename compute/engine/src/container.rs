@@ -34,7 +34,7 @@ pub struct Container {
     /// The directory that holds its state.
     pub directory: PathBuf,
     id: String,
-    root: PathBuf,
+    pub(crate) root: PathBuf,
     options: Arc<Options>,
     pub(crate) allows_user_namespaces: bool,
 }
@@ -166,7 +166,8 @@ impl Container {
         Ok(self.directory.join("scratch"))
     }
 
-    /// Mounts the image with a writable layer, which lasts until [`Self::remove`].
+    /// Mounts the image with a writable layer, which lasts until [`Self::remove`] unless it is
+    /// [claimed](Engine::claim_writable_layer).
     pub async fn mount(&self, image: &Image) -> io::Result<()> {
         fs::create_dir_all(&self.directory)?;
         fs::set_permissions(&self.root, Permissions::from_mode(0o700))?;
@@ -196,7 +197,8 @@ impl Container {
             archive::create_public(&parent.join(name))?;
         }
         let own = parent.strip_prefix(&self.root).unwrap_or(parent).display();
-        let options = format!("lowerdir={lower},upperdir={own}/upper,workdir={own}/work");
+        // With an index, the kernel would refuse a kept layer once its image has been unpacked again.
+        let options = format!("index=off,lowerdir={lower},upperdir={own}/upper,workdir={own}/work");
         let mut mount = command("mount", ["-t", "overlay", "-o", &options, "overlay"]);
         // Since util-linux 2.39, the default system call limits each option to 255 bytes, or eight layers.
         mount.env("LIBMOUNT_FORCE_MOUNT2", "always");
@@ -214,7 +216,7 @@ impl Container {
             (lacks_init, "`init` has no effect on this node; run `apt install tini`"),
             (
                 self.directory.join("upper").exists(),
-                "the writable layer has no size limit; a new instance gets one if the node has e2fsprogs and loop devices",
+                "the writable layer has no size limit; a new layer gets one if the node has e2fsprogs and loop devices",
             ),
         ];
         let problems = problems.into_iter().filter(|(applies, _)| *applies);
@@ -224,6 +226,7 @@ impl Container {
     /// Writes the runtime's configuration, and returns the command that runs the container in the foreground.
     pub async fn prepare(&self, setup: &Setup<'_>) -> io::Result<Command> {
         self.delete().await;
+        crate::names::mount(self).await?;
         fs::write(self.directory.join("config.json"), oci::configuration(self, setup)?.to_string())?;
         // Older runtimes give a tmpfs the mode of its mount point, and create a missing one with 755. A restarted
         // container could then not write to it. The runtime reports a path that cannot be created.
@@ -356,13 +359,14 @@ impl Container {
         }
     }
 
-    /// Kills it, and deletes everything in its directory.
+    /// Kills it, and deletes everything in its directory except a claimed layer.
     pub async fn remove(&self) -> io::Result<()> {
         self.delete().await;
-        for name in ["rootfs", "layer", "scratch"] {
+        for name in ["rootfs", "layer", "scratch", crate::names::DIRECTORY] {
             disk::unmount(&self.directory.join(name)).await?;
         }
-        let directory = self.directory.clone();
-        blocking(move || ignore_missing(fs::remove_dir_all(directory))).await
+
+        let this = self.clone();
+        blocking(move || this.remove_directory()).await
     }
 }

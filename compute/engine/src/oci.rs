@@ -146,12 +146,10 @@ fn has_recursive_read_only() -> bool {
     version >= vec![5, 12]
 }
 
-/// Stores a file that the container may change. It is in the writable layer, whose size is limited.
+/// Stores a file that the container may change.
 fn writable_copy(container: &Container, file: &File) -> io::Result<PathBuf> {
-    let name = format!(".stead{}", file.target.replace('/', "-"));
-    let path = container.rootfs().join(name);
-    // The image or an earlier run may have left a symbolic link, which must not be followed.
-    crate::ignore_missing(fs::remove_file(&path))?;
+    let path =
+        container.directory.join(crate::names::DIRECTORY).join(file.target.trim_start_matches("/etc/"));
     let mut copy = fs::File::create_new(&path)?;
     copy.write_all(file.content.as_bytes())?;
     copy.set_permissions(Permissions::from_mode(file.mode))?;
@@ -212,11 +210,10 @@ fn mounts(container: &Container, setup: &Setup<'_>, hostname: &str, edits: &Edit
         ..File::default()
     });
     let is_mounted = |file: &&File| !task.mounts.iter().any(|mount| mount.target == file.target);
+    let generated = standard.iter().filter(is_mounted).count();
     for (index, file) in standard.iter().filter(is_mounted).chain(&task.files).enumerate() {
-        // If the layer is full, the container still starts, with a read-only file.
-        let is_writable = !task.read_only && standard.contains(file);
-        if is_writable && let Ok(path) = writable_copy(container, file) {
-            own.push(mount("bind", path, &file.target, "bind rw"));
+        if !task.read_only && index < generated {
+            own.push(mount("bind", writable_copy(container, file)?, &file.target, "bind rw"));
             continue;
         }
         let path = container.directory.join(format!("file-{index}"));

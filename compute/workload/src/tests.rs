@@ -2,6 +2,7 @@
 
 mod devices;
 mod gangs;
+mod layers;
 mod restarts;
 mod stored;
 mod updates;
@@ -71,8 +72,7 @@ impl Simulation {
     }
 
     fn plan(&self, overdue: bool) -> Option<Change> {
-        let exposed = BTreeSet::new();
-        plan(&self.workload, &self.nodes, &Usage::default(), overdue, None, &exposed).change
+        plan(&self.workload, &self.nodes, &Usage::default(), overdue, None).change
     }
 
     fn step(&mut self) -> bool {

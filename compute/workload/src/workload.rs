@@ -93,6 +93,9 @@ record! {
         #[serde(rename = "homes")]
         #[schemars(with = "BTreeMap<String, String>")]
         affinity: Affinity,
+        /// The writable layers that nodes keep, oldest first.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        layers: Vec<crate::WritableLayer>,
     }
 
     /// A replica of a service. It never moves: a replacement has a new serial number.

@@ -66,6 +66,7 @@ impl Supervisor {
             agent.release_volumes(&self.id).await?;
         }
         self.pull(&assignment.image).await?;
+        self.claim_layer(assignment).await?;
         container.mount(&assignment.image).await?;
         if let Some(servers) = agent.scheduler.model_servers(&assignment.workload) {
             servers.prepare(&assignment.workload, &container, &mut task).await?;

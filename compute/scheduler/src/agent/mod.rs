@@ -12,6 +12,7 @@ mod freeze;
 mod gang;
 mod health;
 mod launch;
+mod layers;
 pub mod log_search;
 pub mod logs;
 pub mod mounts;
@@ -251,7 +252,11 @@ impl Agent {
                     (self.clone(), snapshot.clone(), pruned.elapsed() >= PRUNE_INTERVAL);
                 pruned = if is_due { Instant::now() } else { pruned };
                 let prune = move || {
-                    this.prune_logs(&snapshot).and(if is_due { this.engine.prune_layers() } else { Ok(()) })
+                    this.prune_logs(&snapshot).and(this.prune_writable_layers(&snapshot)).and(if is_due {
+                        this.engine.prune_layers()
+                    } else {
+                        Ok(())
+                    })
                 };
                 blocking(prune)
                     .await

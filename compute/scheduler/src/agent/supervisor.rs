@@ -115,6 +115,12 @@ impl Supervisor {
         if exit.is_none() {
             let run = async {
                 let loaded = assignment.insert(self.load(workload, instance).await);
+                // A container of an earlier release has not claimed its layer.
+                if self.container.directory.exists()
+                    && let Err(StartError::Failed(error)) = self.claim_layer(loaded).await
+                {
+                    tracing::warn!(%error, instance = self.id, "cannot claim a writable layer");
+                }
                 match loaded.instance.is_one_off() {
                     true => self.run_one_off(loaded).await,
                     false => self.run_unless_suspended(loaded).await,
@@ -306,7 +312,7 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Removes everything but its log. The container's directory goes last, because it marks unfinished work.
+    /// Removes everything but its log and a claimed layer. The container's directory goes last, because it marks unfinished work.
     async fn clean_up(&self) {
         loop {
             let steps = async {
