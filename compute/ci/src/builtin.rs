@@ -22,7 +22,7 @@ const STEPS: [(&str, &[&str], &[&str]); 6] = [
     ("stead/artifacts", &["paths"], &[]),
     ("stead/image", &["tag", "from", "copy"], &[]),
     ("stead/image", &["tag"], &["dockerfile", "context", "args", "target"]),
-    ("stead/deploy", &["app"], &["file"]),
+    ("stead/deploy", &["app"], &["file", "allow_unmounted"]),
 ];
 
 pub fn is_builtin(step: &Step) -> bool {

@@ -149,7 +149,9 @@ impl Runner<'_> {
             self.confine(build)?;
         }
         let (printer, label) = (&self.run.printer, self.label(step));
-        stead_apps::up(self.run.global, application, &|line| printer.line(&label, line)).await?;
+        let allow_unmounted = settings.get("allow_unmounted") == "true";
+        stead_apps::up(self.run.global, application, allow_unmounted, &|line| printer.line(&label, line))
+            .await?;
         Ok(format!("deployed {app}"))
     }
 }

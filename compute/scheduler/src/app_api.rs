@@ -4,15 +4,17 @@ pub use crate::agent::operations::{InstanceStats, Operation, VolumeSpace};
 pub use crate::assess::{Assessment, HostData};
 pub use crate::control::{Control, ImageStatus};
 pub use crate::image_volumes::THIN_VOLUME_BYTES;
+pub use crate::rollback::api::RollbackPlan;
 
 use crate::api::{Name, Reply, Scope, TIMEOUT, WorkloadInfo, find_instance, owner, refusal};
 use crate::imports::Upload;
 use crate::invalid;
 use crate::moves::{self, AppMove, AppMoved};
-use crate::rollback::{Data, target};
+use crate::rollback::api::{self as rollback, RollbackQuery};
 use crate::rpc::{ComputeOperate, ComputeStats};
-use crate::service::{check_access, require_administrator};
-use crate::{compare, sources};
+use crate::service::require_administrator;
+use crate::sources::api as sources;
+use crate::{CurrentInstallation, compare};
 use futures::StreamExt;
 use futures::future::join_all;
 use schemars::JsonSchema;
@@ -23,19 +25,17 @@ use stead_module::api::{
     get, post, put,
 };
 use stead_module::auth::Caller;
-use stead_workload::{Comparison, unmounted};
+use stead_workload::Comparison;
 use stead_workload::{Deployment, Kind};
 
 #[derive(Deserialize, JsonSchema)]
-struct RollbackQuery {
-    /// Defaults to the previous revision that was rolled out completely.
-    to: Option<u32>,
-    /// Also restore the volumes to their snapshot of that revision.
+struct UpdateQuery {
+    /// Keep the deployed images. Otherwise, the update fails unless each registry answers.
     #[serde(default)]
-    with_data: bool,
-    /// Keep the current data, even if a migration may be unfinished.
+    no_pull: bool,
+    /// Continue even if data would lose its mount.
     #[serde(default)]
-    keep_data: bool,
+    allow_unmounted: bool,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -77,12 +77,14 @@ pub struct AppStats {
 }
 
 #[rustfmt::skip]
-pub(crate) fn routes() -> [Endpoint<Scope>; 14] {
+pub(crate) fn routes() -> [Endpoint<Scope>; 15] {
     let tag = "apps";
     [
-        post("/api/v1/apps/{name}/rollback", tag, "Rolls out an earlier revision", roll_back).query::<RollbackQuery>().json::<WorkloadInfo>(),
-        get("/api/v1/apps/{name}/rollback", tag, "Names the data that a rollback unmounts", preview_rollback)
-            .query::<RollbackQuery>().json::<Comparison>(),
+        post("/api/v1/apps/{name}/rollback", tag, "Rolls out an earlier revision", rollback::start).query::<RollbackQuery>().json::<WorkloadInfo>(),
+        get("/api/v1/apps/{name}/rollback", tag, "Names the target and the effects of a rollback", rollback::preview)
+            .query::<RollbackQuery>().json::<RollbackPlan>(),
+        get("/api/v1/apps/{name}/record", tag, "Returns the installer's record of the current revision", sources::show_installation)
+            .json::<CurrentInstallation>(),
         post("/api/v1/apps/{name}/check", tag, "Reports how the cluster would run an app", check).takes::<Deployment>().json::<Assessment>(),
         post("/api/v1/apps/{name}/compare", tag, "Names the data to be unmounted", compare::compare)
             .takes::<Deployment>().json::<Comparison>(),
@@ -97,42 +99,9 @@ pub(crate) fn routes() -> [Endpoint<Scope>; 14] {
         post("/api/v1/apps/{name}/operations", tag, "Starts a one-off command or a copy, and returns the session", operate).takes::<OperationRequest>().json::<String>(),
         get("/api/v1/apps/{name}/stats", tag, "Measures the instances", stats).json::<AppStats>(),
         get("/api/v1/apps/{name}/images", tag, "Compares the deployed images with their tags", images).json::<Vec<ImageStatus>>(),
-        post("/api/v1/apps/{name}/update", tag, "Deploys the current images and secrets", update).json::<WorkloadInfo>(),
+        post("/api/v1/apps/{name}/update", tag, "Deploys the current images and secrets", update)
+            .query::<UpdateQuery>().json::<WorkloadInfo>(),
     ]
-}
-
-async fn roll_back(
-    State(scope): State<Scope>,
-    Extension(caller): Extension<Caller>,
-    Path(name): Name,
-    Query(query): Query<RollbackQuery>,
-) -> Reply<WorkloadInfo> {
-    let data = match (query.with_data, query.keep_data) {
-        (true, true) => return Err(invalid("with_data and keep_data exclude each other").into()),
-        (true, _) => Data::Restored,
-        (_, true) => Data::Current,
-        _ => Data::CurrentIfSafe,
-    };
-    let scheduler = scope.scheduler()?;
-    scheduler.roll_back(&caller, &name, query.to, data).await.map_err(refusal)?;
-    scheduler.info(Kind::App, &name).await
-}
-
-async fn preview_rollback(
-    State(scope): State<Scope>,
-    Extension(caller): Extension<Caller>,
-    Path(name): Name,
-    Query(RollbackQuery { to, with_data, .. }): Query<RollbackQuery>,
-) -> Reply<Comparison> {
-    let scheduler = scope.scheduler()?;
-    let state = scheduler.current().await?;
-    let app = state.find(Kind::App, &name).map_err(refusal)?;
-    check_access(&caller, app).map_err(refusal)?;
-    let mode = if with_data { Data::Restored } else { Data::Current };
-    let (revision, _) = target(app, &state.data_of(Kind::App, &name), to, mode).map_err(refusal)?;
-    let old = scheduler.deployment(app).await?;
-    let new = scheduler.deployment_at(app, revision.number).await?;
-    Ok(Json(Comparison { unmounted: unmounted(&name, &old, &new), ..Comparison::default() }))
 }
 
 async fn check(
@@ -240,8 +209,9 @@ async fn update(
     State(scope): State<Scope>,
     Extension(caller): Extension<Caller>,
     Path(name): Name,
+    Query(query): Query<UpdateQuery>,
 ) -> Reply<WorkloadInfo> {
     let scheduler = scope.scheduler()?;
-    scheduler.refresh(&caller, &name).await.map_err(refusal)?;
+    scheduler.refresh(&caller, &name, query.allow_unmounted, query.no_pull).await.map_err(refusal)?;
     scheduler.info(Kind::App, &name).await
 }

@@ -1,4 +1,4 @@
-//! Finds the data that an update would unmount. It reads the images' manifests, and changes no app.
+//! Finds the data that an update would unmount, and refuses it. It reads the images' manifests, and changes no app.
 
 use crate::agent::seeds;
 use crate::api::{Name, Reply, Scope, refusal};
@@ -8,9 +8,9 @@ use crate::{Scheduler, image_volumes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use stead_images::{Images, Summary};
-use stead_module::Failure;
 use stead_module::api::{Extension, Json, JsonBody, State};
 use stead_module::auth::Caller;
+use stead_module::{Failure, codes};
 use stead_volumes::Volumes;
 use stead_workload::{Comparison, Unmounted, settings, unmounted};
 use stead_workload::{Definition, Deployment, Kind, Mount, VolumeOrigin};
@@ -23,6 +23,20 @@ pub(crate) async fn compare(
 ) -> Reply<Comparison> {
     let comparison = scope.scheduler()?.compare(&caller, &name.0, new).await;
     comparison.map(Json).map_err(refusal)
+}
+
+/// Refuses a change in which data would lose its mount, or whose comparison is incomplete.
+pub(crate) fn require_mounts(comparison: &Comparison) -> Result<(), Failure> {
+    let problems = comparison.problems();
+    if problems.is_empty() {
+        return Ok(());
+    }
+
+    let verb = if comparison.unmounted.is_empty() { "may" } else { "would" };
+    let message = format!("data {verb} lose its mount: {}", problems.join("; "));
+    Err(Failure::new(codes::CONFLICT, message).next(
+        "the app is unchanged; to continue anyway, add --yes, or `allow_unmounted` in a request or a pipeline",
+    ))
 }
 
 fn volumes_of(variants: BTreeMap<String, Summary>) -> BTreeSet<String> {
@@ -46,6 +60,22 @@ fn changed_files(old: &Deployment, new: &Deployment) -> std::io::Result<BTreeSet
 }
 
 impl Scheduler {
+    /// Applies [`require_mounts`] to a deployment whose images and secrets are resolved.
+    pub(crate) async fn check_mounts(
+        &self,
+        caller: &Caller,
+        app: &str,
+        new: &Deployment,
+    ) -> Result<(), Failure> {
+        // Consent cannot overcome a lack of access, so that keeps its own error.
+        if let Ok(workload) = self.current().await?.find(Kind::App, app) {
+            check_access(caller, workload)?;
+        }
+
+        let comparison = Box::pin(self.compare(caller, app, new.clone())).await;
+        require_mounts(&comparison.unwrap_or_else(|failure| Comparison::failed(&failure.message)))
+    }
+
     /// Without services, `new` means the current revision with the latest images of its tags.
     pub(crate) async fn compare(
         &self,
@@ -69,6 +99,8 @@ impl Scheduler {
             new = old.clone();
             image_volumes::remove(app, &mut new);
         }
+        self.hash(&mut new);
+
         let origins = ImageOrigins::of(&old);
         let images = self.host.require::<Images>()?;
         let caller = &caller.undelegated();
@@ -98,21 +130,33 @@ impl Scheduler {
             let mut problem = current.err().or(found.as_ref().err().cloned());
             let kept = task.mounts.iter().filter(|mount| is_from_image(mount));
             let paths = found.map_or(kept.map(|mount| mount.target.clone()).collect(), volumes_of);
-            image_volumes::add(app, name, one, paths.clone(), true);
+            image_volumes::add(app, name, one, paths.clone());
+            // The hash is final only once the images are resolved.
+            let is_replaced = !is_refresh && !one.task.images.is_empty() && one.service.hash != service.hash;
             let mounts = &mut one.task.mounts;
             // If a `VOLUME` has moved, the image ignores the mount that the file has at the old path.
             let is_added = |own: &Mount| is_from_image(own) && !task.mounts.contains(own);
             if mounts.iter().any(is_added) {
                 let found = images.inspect(caller, &previous, wanted).await;
                 problem = problem.or(found.as_ref().err().cloned());
-                for path in &found.map(volumes_of).unwrap_or_default() - &paths {
+                let declared = found.map(volumes_of).unwrap_or_default();
+                if is_replaced {
+                    let lost = image_volumes::without_volume(app, name, task, declared.clone());
+                    comparison.unmounted.extend(lost.iter().map(|path| Unmounted {
+                        source: "writable layer".to_owned(),
+                        message: format!(
+                            "service {name} loses its files at {path}, which have no volume yet"
+                        ),
+                    }));
+                }
+                for path in &declared - &paths {
                     mounts.retain(|own| is_from_image(own) || Path::new(&own.target) != Path::new(&path));
                 }
             }
             let problem = problem.map(|why| format!("cannot check the image of {name}: {}", why.message));
             comparison.unchecked.extend(problem);
         }
-        comparison.unmounted = unmounted(app, &old, &new);
+        comparison.unmounted.extend(unmounted(app, &old, &new));
         let new_settings = settings(&new);
         let mut changed = settings(&old);
         changed.retain(|name, value| new_settings.get(name) != Some(&*value));

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use stead_images::Images;
 use stead_module::auth::Caller;
 use stead_module::{Failure, codes};
-use stead_workload::{Change, Instance, Kind, Phase, Service, Workload, plan_one_off};
+use stead_workload::{Change, Deployment, Instance, Kind, Phase, Service, Workload, plan_one_off};
 
 const MAX_ONE_OFFS: usize = 10;
 
@@ -24,8 +24,10 @@ pub enum Control {
     Stop,
     /// Starts those that are stopped or have exited.
     Start,
-    /// Replaces their instances.
+    /// Replaces their instances, and keeps their writable layers.
     Restart,
+    /// Replaces their instances, and discards their writable layers.
+    Recreate,
 }
 
 /// The deployed image of a service, the one that its name means now, and its newer versions.
@@ -85,7 +87,7 @@ impl Scheduler {
         let change = self.change(caller, Kind::App, name, |state, workload, transaction| {
             let (data, key, selected) =
                 (state.data_of(Kind::App, name), key(Kind::App, name), select(workload, services)?);
-            if matches!(control, Control::Restart) {
+            if matches!(control, Control::Restart | Control::Recreate) {
                 let is_selected = |one: &&Instance| {
                     one.is_live()
                         && !one.is_one_off()
@@ -93,7 +95,13 @@ impl Scheduler {
                 };
                 let stop = |one: &Instance| Instance { stopping: true, ready: false, ..one.clone() };
                 let put = workload.instances.iter().filter(is_selected).map(stop).collect();
-                let change = Change { put, remove: Vec::new(), status: workload.status.clone() };
+                let mut change = Change { put, remove: Vec::new(), status: workload.status.clone() };
+                if matches!(control, Control::Recreate) {
+                    change
+                        .status
+                        .layers
+                        .retain(|layer| selected.iter().all(|(name, _)| **name != layer.service));
+                }
                 transaction.append(SUBJECT, &Planned { key: key.clone(), change })?;
             }
             let remembered =
@@ -202,8 +210,35 @@ impl Scheduler {
         Ok(statuses)
     }
 
-    /// Submits the current revision again, which resolves its images and secrets again.
-    pub(crate) async fn refresh(self: &Arc<Self>, caller: &Caller, name: &str) -> Result<bool, Failure> {
+    /// Asks each image's registry for its tag, because a submission alone would fall back to the cache.
+    async fn check_registries(
+        &self,
+        caller: &Caller,
+        app: &str,
+        deployment: &Deployment,
+    ) -> Result<(), Failure> {
+        let images = self.host.require::<Images>()?;
+        let origins = ImageOrigins::of(deployment);
+
+        for (service, one) in deployment.services.iter().filter(|(_, one)| !one.task.images.is_empty()) {
+            if let Err(failure) = images.current_image(caller, &origins.qualify(&one.task.image)).await {
+                let message = format!("cannot check the image of service {service}: {}", failure.message);
+                let next =
+                    format!("{}; or keep the images with `stead app update {app} --no-pull`", failure.next);
+                return Err(Failure { message, ..failure }.next(next));
+            }
+        }
+        Ok(())
+    }
+
+    /// Submits the current revision again, with the current secrets and, unless `keeps_images` is set, images.
+    pub(crate) async fn refresh(
+        self: &Arc<Self>,
+        caller: &Caller,
+        name: &str,
+        allow_unmounted: bool,
+        keeps_images: bool,
+    ) -> Result<bool, Failure> {
         let state = self.current().await?;
         let workload = state.find(Kind::App, name)?;
         check_access(caller, workload)?;
@@ -212,9 +247,21 @@ impl Scheduler {
                 .next(format!("run `stead app start {name}` first")));
         }
         let mut deployment = self.deployment(workload).await?;
-        image_volumes::remove(name, &mut deployment);
-        let submission =
-            Submission { kind: Kind::App, name: name.to_owned(), deployment, ..Submission::default() };
+        if !keeps_images {
+            self.check_registries(&caller.undelegated(), name, &deployment).await?;
+            image_volumes::remove(name, &mut deployment);
+        }
+
+        let submission = Submission {
+            kind: Kind::App,
+            name: name.to_owned(),
+            deployment,
+            allow_unmounted,
+            keeps_images,
+            source: crate::SourceChange::Unchanged,
+            replaces: Some(workload.status.current),
+            ..Submission::default()
+        };
         self.submit(caller, submission).await
     }
 }

@@ -2,20 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use stead_workload::{Definition, Deployment, Mount, MountKind, VolumeOrigin};
+use stead_workload::{Definition, Deployment, Mount, MountKind, Task, VolumeOrigin};
 
 /// The size of a volume whose user has chosen none. Volumes are thin, so only their content takes space.
 pub const THIN_VOLUME_BYTES: u64 = 1 << 40;
 
-/// Mounts a volume at each path that no other mount covers, if `with_volumes` is set. The temporary
-/// directories of a read-only service get a memory file system.
-pub fn add(
-    app: &str,
-    name: &str,
-    Definition { task, .. }: &mut Definition,
-    paths: BTreeSet<String>,
-    with_volumes: bool,
-) {
+/// Mounts a volume at each path that no other mount covers. The temporary directories of a read-only service get a
+/// memory file system.
+pub fn add(app: &str, name: &str, Definition { task, .. }: &mut Definition, paths: BTreeSet<String>) {
     for path in paths {
         let parts = Vec::from_iter(path.split('/').filter(|part| !["", "."].contains(part)));
         let target = format!("/{}", parts.join("/"));
@@ -31,8 +25,8 @@ pub fn add(
         let is_temporary = matches!(parts[..], ["run" | "tmp", ..]) || target.starts_with("/var/run");
         let kind = match is_temporary {
             true if task.read_only => MountKind::Tmpfs,
-            false if with_volumes => MountKind::Volume,
-            _ => continue,
+            true => continue,
+            false => MountKind::Volume,
         };
         if !is_covered && !is_system && !parts.contains(&"..") {
             task.mounts.push(Mount {
@@ -45,6 +39,17 @@ pub fn add(
             });
         }
     }
+}
+
+/// The `paths` that a deployed task stores in its writable layer. Earlier releases gave replicas no volumes.
+pub fn without_volume(app: &str, name: &str, task: &Task, paths: BTreeSet<String>) -> Vec<String> {
+    if task.read_only {
+        return Vec::new();
+    }
+
+    let mut completed = Definition { task: task.clone(), ..Definition::default() };
+    add(app, name, &mut completed, paths);
+    completed.task.mounts.into_iter().skip(task.mounts.len()).map(|mount| mount.target).collect()
 }
 
 /// Returns a deployment to the form in which it was submitted.

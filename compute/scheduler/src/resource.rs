@@ -1,5 +1,6 @@
 //! Apps and virtual machines as resources.
 
+use crate::hold::HOLDS;
 use crate::service::SEAL;
 use crate::state::{PAYLOADS, Payload, SUBJECT, Trashed, WORKLOADS, key};
 use crate::submit::{DEFAULT_TIMEOUT_SECS, Extras, admit};
@@ -34,6 +35,9 @@ pub fn declare(manifest: Manifest) -> Manifest {
                 ("options-used", "~set the options of {key}"),
                 ("move-used", "requested a move of {key}"),
                 ("source-recorded", "~recorded the source of {key}"),
+                ("source-sealed", "~recorded the source of {key}"),
+                ("revision-rejected", "~updated the rollback target of {key}"),
+                ("sign-in-carried", "kept the sign-in of service {service} for revision {revision} of {key}"),
                 ("paths-used", "~routed paths to {key}"),
                 ("gang-used", "~made {key} a gang"),
                 ("scaled", "scaled service {service} of {key} to {replicas}"),
@@ -50,7 +54,12 @@ pub fn declare(manifest: Manifest) -> Manifest {
                 ("updates-checked?error", "could not update {key}: {error}"),
                 ("updates-checked?available", "found newer images for {key}: {available}"),
                 ("updates-checked", "~checked {key} for updates"),
+                ("database-used?app", "~connected app {app} to {key}"),
+                ("database-used", "~accepted the first outside client of {key}"),
                 ("volume-used", "~mounted volume {volume} in {key}"),
+                ("hold-configured", "~changed whether {key} is held when it starts with empty data"),
+                ("held", "closed {key} to everyone but administrators"),
+                ("released", "released {key} to everyone"),
                 ("removing", "deleted {key}"),
                 ("deleted", "~finished removing {key}"),
             ],
@@ -76,7 +85,7 @@ fn kind(name: &'static str, kind: workload::Kind) -> Kind {
     Kind::new(name, Stage::Consumer, Workloads(kind))
         .reversible()
         .actions(kind.module())
-        .tables(&[("payloads", Retained::Live)])
+        .tables(&[("payloads", Retained::Live), ("removed-sources", Retained::Live)])
         .secrets(SECRETS)
 }
 
@@ -89,11 +98,10 @@ fn mount_warnings<'a>(scope: &'a Scope, change: &'a Change) -> BoxFuture<'a, Vec
     let compare = async move {
         let scheduler = service(scope)?;
         let found = scheduler.compare(&scope.caller, name, change.wanted()?).await?;
-        let messages = found.unmounted.into_iter().map(|one| one.message);
-        Ok::<_, ApiError>(Vec::from_iter(messages.chain(found.unchecked)))
+        Ok::<_, ApiError>(found.problems())
     };
     Box::pin(async move {
-        let failed = |error: ApiError| vec![format!("cannot compare the mounts: {}", error.body.detail)];
+        let failed = |error: ApiError| workload::Comparison::failed(&error.body.detail).problems();
         let lines = compare.await.unwrap_or_else(failed);
         lines.iter().map(|line| format!("app/{name}: {line}")).collect()
     })
@@ -109,7 +117,10 @@ pub fn deployed(view: &View, workload: &Workload) -> Result<(Revision, Payload, 
     let text = view.unseal(SEAL, &String::from_utf8_lossy(&view.read_blob(payload.tasks)?))?;
     let tasks = serde_json::from_str(&text).ok();
     let deployment = tasks.and_then(|tasks| crate::state::deployment(&revision, tasks));
-    Ok((revision, payload, deployment.ok_or_else(unreadable)?))
+    let mut deployment = deployment.ok_or_else(unreadable)?;
+    let hold = view.tables()?.get(&HOLDS, key(workload.kind, &workload.name))?;
+    deployment.hold = hold.is_some_and(|hold| hold.requested);
+    Ok((revision, payload, deployment))
 }
 
 fn volumes(deployment: &Deployment) -> impl Iterator<Item = &workload::Mount> {
@@ -139,12 +150,18 @@ impl Workloads {
     async fn submit(
         &self,
         scope: &Scope,
-        name: &str,
+        change: &Change,
         deployment: Deployment,
         dry_run: bool,
     ) -> std::result::Result<bool, stead_module::Failure> {
-        let submission =
-            Submission { kind: self.0, name: name.to_owned(), deployment, dry_run, ..Submission::default() };
+        let submission = Submission {
+            kind: self.0,
+            name: change.name.clone(),
+            deployment,
+            dry_run,
+            allow_unmounted: change.allow_unmounted,
+            ..Submission::default()
+        };
         let scheduler = scope.host.require::<Scheduler>()?;
         scheduler.submit(&scope.caller, submission).await
     }
@@ -259,7 +276,7 @@ impl Resource for Workloads {
             }
         }
         let enables_modules = plan.changes("settings").any(|(section, _)| section == "modules");
-        match self.submit(scope, &change.name, deployment, true).await {
+        match self.submit(scope, change, deployment, true).await {
             Err(failure) if failure.is(NO_NODE) && enables_modules => Ok(()),
             result => result.map(drop).map_err(crate::api::refusal),
         }
@@ -268,7 +285,7 @@ impl Resource for Workloads {
     async fn apply(&self, scope: &Scope, change: &Change) -> Result {
         let started = Instant::now();
         loop {
-            match self.submit(scope, &change.name, change.wanted()?, false).await {
+            match self.submit(scope, change, change.wanted()?, false).await {
                 Err(failure) if failure.is(NO_NODE) && started.elapsed() < START_TIMEOUT => {
                     tokio::time::sleep(Duration::from_secs(1)).await
                 }
@@ -341,10 +358,19 @@ impl Resource for Workloads {
         for volume in view.list(&kind).await?.iter().filter(|volume| sources.contains(&volume.name)) {
             backup.prepare(scope, &kind, volume, &self.volume_name(&volume.name, &item.name, name)).await?;
         }
+        // A copy has neither the host name nor the secrets that the source describes.
+        let source = match name == item.name {
+            true => tokio::task::block_in_place(|| crate::SourceChange::restored(&view, payload.source))?,
+            false => crate::SourceChange::Services,
+        };
         backup.copy(scope, payload.layers).await?;
         if scheduler.current().await?.find(self.0, name).is_ok() {
             return Err(name_taken(&self.0.to_string(), name));
         }
+        let hold = tokio::task::block_in_place(|| -> Result<_> {
+            Ok(view.tables()?.get(&HOLDS, key(self.0, &item.name))?)
+        })?;
+        let was_held = Some(hold.is_some_and(|hold| hold.since.is_some()));
         let revision = Revision { completed: false, ..revision };
         Ok(scheduler
             .commit(
@@ -353,7 +379,12 @@ impl Resource for Workloads {
                 name,
                 revision,
                 deployment,
-                Extras { preceding: &backup.take_events(), ..Extras::default() },
+                Extras {
+                    preceding: &backup.take_events(),
+                    source: Some(&source),
+                    was_held,
+                    ..Extras::default()
+                },
             )
             .await?)
     }

@@ -8,7 +8,7 @@ record! {
     /// The effect of an update on an app's data.
     #[schemars(rename = "AppComparison")]
     pub struct Comparison {
-        /// The data that loses its mount. It is not deleted.
+        /// The data that loses its mount. Only a writable layer is deleted.
         unmounted: Vec<Unmounted>,
         /// The reasons why that list may be incomplete.
         unchecked: Vec<String>,
@@ -20,17 +20,65 @@ record! {
 
     /// Data that a service no longer finds at its path.
     pub struct Unmounted {
-        /// `volume NAME`, `bucket NAME` or `host path PATH`, with any subpath.
+        /// `volume NAME`, `bucket NAME` or `host path PATH`, with any subpath, or `writable layer`.
         source: String,
         /// A sentence that also names the service, the path and any replacement.
         message: String,
     }
 }
 
-/// The values of an app's variables, files, commands and users, by a name for messages.
+impl Comparison {
+    /// The result of a comparison that has failed for this reason.
+    pub fn failed(reason: &str) -> Self {
+        Self { unchecked: vec![format!("cannot compare the mounts: {reason}")], ..Self::default() }
+    }
+
+    /// A sentence for each finding that needs the user's consent.
+    pub fn problems(&self) -> Vec<String> {
+        let messages = self.unmounted.iter().map(|one| &one.message);
+        messages.chain(&self.unchecked).cloned().collect()
+    }
+}
+
+/// The settings that say how a service runs and who can reach it, by their Compose keys.
+fn runtime_settings(crate::Definition { service, task }: &crate::Definition) -> Vec<(&'static str, String)> {
+    let ports = service.ports.iter().map(|port| (port.address, port.published, port.target, port.protocol));
+    let options = &task.options;
+    let values: [(&str, &dyn std::fmt::Debug); 24] = [
+        ("ports", &BTreeSet::from_iter(ports)),
+        ("network_mode", &(task.host_network, options.no_network, service.network_owner())),
+        ("networks", &(&options.networks, &options.app_networks, options.internal)),
+        ("hostname", &task.hostname),
+        ("extra_hosts", &task.extra_hosts),
+        ("dns", &(&options.dns, &options.dns_search)),
+        ("working_dir", &task.working_dir),
+        ("restart", &(task.restart, task.max_restarts)),
+        ("healthcheck", &task.health),
+        ("stop_signal", &task.stop_signal),
+        ("stop_grace_period", &task.stop_millis.map(|millis| millis / 1000)),
+        ("cpus", &task.cpu_millis),
+        ("mem_limit", &task.memory_bytes),
+        ("pids_limit", &task.pids),
+        ("shm_size", &task.shm_bytes),
+        ("ulimits", &task.ulimits),
+        ("read_only", &task.read_only),
+        ("privileged", &task.privileged),
+        ("cap_add", &BTreeSet::from_iter(&task.cap_add)),
+        ("cap_drop", &BTreeSet::from_iter(&task.cap_drop)),
+        ("security_opt", &options.no_new_privileges),
+        ("group_add", &BTreeSet::from_iter(&options.group_add)),
+        ("sysctls", &task.sysctls),
+        ("devices", &(&task.devices, &options.cdi_devices)),
+    ];
+    values.iter().map(|(key, value)| (*key, format!("{value:?}"))).collect()
+}
+
+/// The values of an app's variables, files and runtime settings that are set, by a name for messages.
 pub fn settings(deployment: &Deployment) -> BTreeMap<String, String> {
     let mut settings = BTreeMap::new();
-    for (service, crate::Definition { task, .. }) in &deployment.services {
+    let defaults = runtime_settings(&crate::Definition::default());
+    for (service, definition) in &deployment.services {
+        let task = &definition.task;
         let mut own = Vec::from_iter(task.environment.clone());
         // Only a stored revision has the values of cluster secrets.
         own.retain(|(name, _)| !task.secret_environment.contains_key(name));
@@ -41,6 +89,8 @@ pub fn settings(deployment: &Deployment) -> BTreeMap<String, String> {
             own.extend(words.as_ref().map(|words| (key.to_owned(), words.join("\0"))));
         }
         own.extend(task.user.clone().map(|user| ("`user`".to_owned(), user)));
+        let changed = runtime_settings(definition).into_iter().filter(|setting| !defaults.contains(setting));
+        own.extend(changed.map(|(key, value)| (format!("`{key}`"), value)));
         for (name, value) in own {
             settings.insert(format!("{name} of service {service}"), value);
         }

@@ -25,6 +25,9 @@ pub struct ApplyRequest {
     pub prune: bool,
     #[serde(default)]
     pub dry_run: bool,
+    /// Also updates an app whose data would lose its mount, or whose mounts cannot be compared.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_unmounted: bool,
     /// The `digest` of a dry run. The request fails if its changes differ.
     pub expect: Option<String>,
 }
@@ -208,7 +211,10 @@ fn updates<'a>(
                 None => continue,
             };
             if wanted != json!(current) {
-                steps.push(Step(kind, Change::new(name, current, wanted)));
+                let mut change = Change::new(name, current, wanted);
+                // A dry run lists such data in its warnings.
+                change.allow_unmounted = request.allow_unmounted || request.dry_run;
+                steps.push(Step(kind, change));
             }
         }
     }

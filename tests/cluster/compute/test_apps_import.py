@@ -152,7 +152,7 @@ def test_a_later_install_needs_what_only_the_containers_knew(node, host):
     host.write("/srv/later/.env", "MEDIA=./other\n")
     message = refused_install(node, directory)
     assert 'put "./media:/media"' in message and "restore" not in message
-    stead(node, "app", "install", directory, "--accept-changes")
+    stead(node, "app", "install", directory, "--accept-changes", "--yes")
     stead(node, "app", "install", directory)
     assert "later.dir.media" in volumes(node)
     stead(node, "app", "down", "later", "--volumes")
@@ -162,7 +162,7 @@ def test_a_writable_host_path_can_be_added_after_the_import(node, host):
     file = host.compose("scans", {"web": {}})
     host.write("/srv/scans/in/first", "1")
     host.container("scans", "web", {"/in": "/srv/scans/in"})
-    run_import(node, host, "scans")
+    run_import(node, host, "scans", "--from-files", "volumes")
     host.compose("scans", {"web": {"volumes": ["./in:/in"]}})
     stead(node, "app", "install", file.parent, "--keep", "in")
     second = host.write("/srv/scans/in/second", "2")
@@ -276,6 +276,14 @@ def test_a_portainer_stack_in_a_moved_data_root(node, tmp_path):
     stead(node, "app", "down", "stack", "--volumes")
 
 
+def test_compose_1_names_its_files_from_the_directory_in_which_it_ran(node, host):
+    host.compose("old/deploy", {"web": {"ports": ["19094:80"]}})
+    labels = {"project.working_dir": "/srv/old/deploy", "project.config_files": "deploy/compose.yaml"}
+    host.container("old", "web", {}, labels=labels)
+    assert "no record of the ports of web" in refusal(node, host, "old")
+    run_import(node, host, "old", "--dry-run", "--from-files", "ports")
+
+
 def test_the_list_needs_no_node_and_names_what_has_no_project(tmp_path):
     host = DockerHost(tmp_path)
     host.compose("idle", {"web": {}})
@@ -325,6 +333,7 @@ def test_what_stays_behind_is_named_and_read_only(node, host):
     host.compose("rest", {"web": {"volumes": ["/srv:/media", "./own:/own"]}})
     host.write("/srv/film", "film")
     host.write("/srv/rest/own/f", "own")
+    host.volume("rest_old")
     mounts = {"/media": "/srv", "/own": "/srv/rest/own", "/old": "rest_old"}
     host.container("rest", "web", mounts)
     host.container("rest", "web", mounts, labels={"container-number": "2"})
@@ -334,7 +343,7 @@ def test_what_stays_behind_is_named_and_read_only(node, host):
     host.compose("rest", {"web": {"volumes": ["/srv:/media:ro", "./own:/own"]}})
     before = listing(host)
     assert "no service mounts /typo" in refusal(node, host, "rest", "--keep", "/srv", "--keep", "/typo")
-    messages = run_import(node, host, "rest", "--keep", "/srv").stderr
+    messages = run_import(node, host, "rest", "--keep", "/srv", "--from-files", "volumes", "--from-files", "scale").stderr
     for text in ("rest-web-2", "rest-orphan-1", "rest_old is not imported", "srv is not imported", "no registry digest", "rootless"):
         assert text in messages
     assert shell(node, "rest", "web", "touch /own/f; touch /media/film || cat /media/film").stdout == "film"

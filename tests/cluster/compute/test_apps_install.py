@@ -155,10 +155,10 @@ def test_host_data_is_named_and_then_imported_while_the_app_is_stopped(node, tmp
     assert f"does not include {site}/data" in node.run("backup", "create", tmp_path / "backup").stderr
     assert "stead app stop legacy" in install(node, site, check=False).stderr
     stead(node, "app", "stop", "legacy")
-    install(node, site)
+    install(node, site, "--yes")
     assert shell(node, "legacy", "web", "cat /data/f").stdout == "kept" and node.json("cluster", "can-lose")["workloads"] == []
-    assert "whose current data is in volume legacy.dir.data" in stead(node, "app", "rollback", "legacy", check=False).stderr
-    assert node.json("app", "rollback", "legacy", "--keep-data")["phase"] == "running"
+    assert "whose current data is in volume legacy.dir.data" in stead(node, "app", "rollback", "legacy", "--yes", check=False).stderr
+    assert node.json("app", "rollback", "legacy", "--keep-data", "--yes")["phase"] == "running"
     assert "has an earlier import" in install(node, site, check=False).stderr
     stead(node, "app", "down", "legacy", "--volumes")
 

@@ -85,23 +85,29 @@ def test_apply_names_the_data_that_loses_its_mount(node, tmp_path):
     warning = "app/defined: service web stops using volume defined.first at /data"
     code, shown = answer(node, "n", "apply", file)
     assert code and warning in shown
+    done = stead(node, "apply", file, check=False)
+    assert done.returncode != 0 and "data would lose its mount" in done.stderr
     assert volumes(node, "defined") == ["defined.first"]
     file.write_text(dump.replace("replicas = 1", "replicas = 2"))
     result = node.json("apply", str(file), "--dry-run")
     assert result["changes"] and result["warnings"] == []
+    file.write_text(dump.replace("defined.first", "defined.second"))
+    assert node.json("apply", str(file), "--yes")["applied"]
 
 
 def test_a_rollback_names_the_data_that_loses_its_mount(node, tmp_path):
     for volume in ("first", "second"):
-        install(node, mounting(tmp_path / "back", volume))
+        install(node, mounting(tmp_path / "back", volume), "--yes")
     planned = node.json("app", "rollback", "back", "--dry-run")
     assert [one["source"] for one in planned["unmounted"]] == ["volume back.second"]
     assert node.json("app", "rollback", "back", "--with-data", "--dry-run") == planned
     assert node.json("app", "rollback", "back", "--to", "2", "--dry-run")["unmounted"] == []
     code, shown = answer(node, "n", "app", "rollback", "back")
     assert code and "stops using volume back.second" in shown
+    done = stead(node, "app", "rollback", "back", check=False)
+    assert done.returncode != 0 and "data would lose its mount" in done.stderr
     assert node.json("app", "show", "back")["revision"] == 2
-    result = node.json("app", "rollback", "back")
+    result = node.json("app", "rollback", "back", "--yes")
     assert result["revision"] == 1 and result["unmounted"] == planned["unmounted"]
     assert answer(node, "n", "app", "rollback", "back", "--to", "2", "--yes")[0] == 0
 

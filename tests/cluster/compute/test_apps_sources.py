@@ -86,7 +86,7 @@ def test_the_dry_run_names_each_kind_of_change(node, tmp_path):
     assert node.json("app", "show", "kinds")["revision"] == 1
 
 
-def test_a_terminal_asks_and_a_script_is_warned(node, tmp_path):
+def test_a_terminal_asks_and_a_script_is_refused(node, tmp_path):
     def mount(volume):
         return project(tmp_path / "asks", {"web": {"volumes": [f"{volume}:/data"]}}, volumes=NAMED)
 
@@ -97,10 +97,12 @@ def test_a_terminal_asks_and_a_script_is_warned(node, tmp_path):
         assert sources(stead(node, "app", *command, "--dry-run", "--json")) == ["volume asks.data"]
         code, shown = answer(node, "n", "app", *command)
         assert code and "stops using volume asks.data at /data" in shown and "Continue?" in shown
+        done = stead(node, "app", *command, check=False)
+        assert done.returncode != 0 and "data would lose its mount" in done.stderr
     assert volumes(node, "asks") == ["asks.data"]
     assert answer(node, "y", "app", "install", site)[0] == 0
     assert shell(node, "asks", "web", "ls /data").stdout == ""
-    done = install(node, mount("data"), "--json")
+    done = install(node, mount("data"), "--json", "--yes")
     assert sources(done) == ["volume asks.other"] and "stops using" in done.stderr
     assert shell(node, "asks", "web", "cat /data/f").stdout == "kept"
     stead(node, "app", "down", "asks")
@@ -181,7 +183,7 @@ def test_a_user_cannot_choose_the_options_of_another(node, tmp_path):
     ok(node, key, "PUT", "apps/shared/source", source)
     assert ok(node, key, "GET", "apps/shared/source") == source
     assert "remembered" not in install(node, site).stderr
-    assert call(node, key, "PUT", "apps/shared/source", {"directory": "x" * 40_000}).status == 400
+    assert call(node, key, "PUT", "apps/shared/source", {"directory": "x" * 600_000}).status == 400
 
 
 def test_an_app_from_the_console_is_protected(node, tmp_path):
@@ -190,8 +192,8 @@ def test_an_app_from_the_console_is_protected(node, tmp_path):
         return last_step(node, "apps/pasted/installation", {"compose": {"text": text}, **more})
 
     assert paste("data", keep_mounts=True)["result"]["unmounted"] == []
-    assert "data would lose its mount" in paste("other", keep_mounts=True)["error"].values()
-    assert paste("other")["result"]["unmounted"][0]["source"] == "volume pasted.data"
+    assert "data would lose its mount" in str(paste("other")["error"])
+    assert paste("other", allow_unmounted=True)["result"]["unmounted"][0]["source"] == "volume pasted.data"
     assert is_refused(node, project(tmp_path / "pasted", {"unrelated": {}}))
     assert not is_refused(node, project(tmp_path / "pasted", {"web": {}}))
 
@@ -205,4 +207,4 @@ def test_a_custom_dockerfile_is_built_for_a_named_image(node, tmp_path):
     (site / "ci/Custom").write_text(text.replace("/state", "/moved"))
     planned = json.loads(install(node, site, "--dry-run", "--json").stdout)
     assert planned["unmounted"] == [] and len(planned["unchecked"]) == 2
-    assert sources(install(node, site, "--json")) == ["volume built.image.file--state"]
+    assert sources(install(node, site, "--json", "--yes")) == ["volume built.image.file--state"]

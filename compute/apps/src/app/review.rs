@@ -1,8 +1,9 @@
-//! Shows the data that an update would unmount, and asks for confirmation.
+//! Shows the data that an update would unmount, and gets the consent without which the node refuses it.
 
 use serde_json::json;
+use stead_cli::client::Url;
 use stead_cli::{confirm, output};
-use stead_module::{Failure, codes};
+use stead_module::Failure;
 use stead_scheduler::api::WorkloadInfo;
 use stead_scheduler::cli::Remote;
 use stead_workload::Comparison;
@@ -12,31 +13,39 @@ use stead_workload::Deployment;
 #[derive(Clone, Copy, Default, PartialEq)]
 pub enum Consent {
     Ask,
-    #[default]
     Proceed,
-    Refuse,
+    #[default]
+    Withhold,
 }
 
 impl Consent {
     pub fn of(yes: bool) -> Self {
-        match !yes && confirm::is_interactive() {
-            true => Self::Ask,
-            false => Self::Proceed,
+        match yes {
+            true => Self::Proceed,
+            false if confirm::is_interactive() => Self::Ask,
+            false => Self::Withhold,
         }
+    }
+
+    /// Adds the consent to a request. `shown` is the result of [`ask`], which the user has therefore accepted.
+    pub fn sign(self, url: Url, shown: &Comparison) -> Url {
+        let is_given = match self {
+            Self::Ask => !shown.problems().is_empty(),
+            Self::Proceed => true,
+            Self::Withhold => false,
+        };
+        url.maybe("allow_unmounted", is_given.then_some("true"))
     }
 }
 
-/// Never fails, because an update must also work with a damaged revision.
+/// Never fails, because an update with consent must also work with a damaged revision.
 pub async fn compare(remote: &Remote<'_>, app: &str, new: &Deployment) -> Comparison {
     let response = remote.client.post(remote.url(app).segment("compare"), new).await;
     response.unwrap_or_else(unchecked)
 }
 
 pub fn unchecked(failure: Failure) -> Comparison {
-    Comparison {
-        unchecked: vec![format!("cannot compare the mounts: {}", failure.message)],
-        ..Comparison::default()
-    }
+    Comparison::failed(&failure.message)
 }
 
 /// Compares for a dry run, which has no images for the services in `builds`.
@@ -50,9 +59,7 @@ pub async fn preview(remote: &Remote<'_>, app: &str, new: &Deployment, builds: &
 }
 
 pub fn warnings(comparison: &Comparison) -> Vec<String> {
-    let messages = comparison.unmounted.iter().map(|one| &one.message);
-    let lines = messages.chain(&comparison.unchecked);
-    lines.map(|line| output::escape_line(line)).collect()
+    comparison.problems().iter().map(|line| output::escape_line(line)).collect()
 }
 
 pub async fn confirm(
@@ -65,17 +72,13 @@ pub async fn confirm(
 }
 
 pub fn ask(remote: &Remote<'_>, comparison: Comparison, consent: Consent) -> Result<Comparison, Failure> {
-    for warning in warnings(&comparison) {
+    let warnings = warnings(&comparison);
+    for warning in &warnings {
         remote.note(format_args!("warning: {warning}"));
     }
-    match consent {
-        _ if comparison.unmounted.is_empty() => {}
-        Consent::Ask => confirm::confirm("This data is not deleted, but the app runs without it.")?,
-        Consent::Proceed => {}
-        Consent::Refuse => {
-            let failure = Failure::new(codes::CONFLICT, "data would lose its mount");
-            return Err(failure.next("keep the mounts, or confirm the change; the app is unchanged"));
-        }
+
+    if consent == Consent::Ask && !warnings.is_empty() {
+        confirm::confirm("The app may run without some of its data. No volume is deleted.")?;
     }
     Ok(comparison)
 }

@@ -6,7 +6,7 @@ use crate::{FAILED, Scheduler, homes, image_volumes};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_module::Failure;
-use stead_workload::{Kind, Phase, Revision, Workload};
+use stead_workload::{Deployment, Kind, Phase, Workload};
 use tokio::time::timeout;
 
 /// A rollout that takes this long no longer delays the other apps.
@@ -16,14 +16,28 @@ fn failure(message: impl Into<String>) -> Failure {
     Failure::new(FAILED, message)
 }
 
-/// Whether `next` has every change of a later revision, from which the app has returned to `current`.
-fn repeats(rolled_back: &Revision, current: &Revision, next: &Revision) -> bool {
-    let hash = |revision: &Revision, name: &str| Some(revision.services.get(name)?.hash.clone());
-    let mut changed = Vec::from_iter(rolled_back.services.keys());
-    changed.retain(|name| hash(rolled_back, name) != hash(current, name));
-    rolled_back.number > current.number
-        && !changed.is_empty()
-        && changed.iter().all(|name| hash(rolled_back, name) == hash(next, name))
+/// The digests of a service's images.
+fn digests<'a>(deployment: &'a Deployment, service: &str) -> Option<Vec<&'a String>> {
+    let images = deployment.services.get(service)?.task.images.values();
+    Some(images.map(|image| &image.digest).collect())
+}
+
+/// Whether `next` has every new image of a revision that a rollback has left.
+async fn repeats(scheduler: &Scheduler, app: &Workload, next: &Deployment) -> Result<bool, Failure> {
+    let current = scheduler.deployment(app).await?;
+    let mut left = scheduler.rejected_revisions(app)?;
+    left.extend(app.revisions_skipped_by(u32::MAX));
+
+    for number in left {
+        let old = scheduler.deployment_at(app, number).await?;
+        let mut changed =
+            Vec::from_iter(old.services.keys().filter(|name| current.services.contains_key(*name)));
+        changed.retain(|name| digests(&old, name) != digests(&current, name));
+        if !changed.is_empty() && changed.iter().all(|name| digests(&old, name) == digests(next, name)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 pub(super) async fn update(scheduler: &Arc<Scheduler>, app: &Workload) -> Result<(), Failure> {
@@ -43,13 +57,10 @@ pub(super) async fn update(scheduler: &Arc<Scheduler>, app: &Workload) -> Result
     scheduler.add_image_volumes(system, name, &mut next).await?;
 
     let revision = revision_of(&next, None, current.privileged);
-    if app.revisions.iter().any(|old| repeats(old, current, &revision)) {
+    if repeats(scheduler, app, &next).await? {
         return Err(failure("an update to these images was rolled back"));
     }
-    let unmounted = comparison.unmounted.first().map(|one| &one.message);
-    if let Some(problem) = unmounted.or(comparison.unchecked.first()) {
-        return Err(failure(problem));
-    }
+    crate::compare::require_mounts(&comparison)?;
     // A user may have stopped, changed or removed the app during the pull.
     let extras = Extras { based_on: Some(current), ..Extras::default() };
     scheduler.commit(system, Kind::App, name, revision, next, extras).await?;

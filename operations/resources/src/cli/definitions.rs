@@ -27,7 +27,7 @@ pub struct Apply {
     /// A file of VARIABLE = "value" lines; the environment supplies the others
     #[arg(long, value_name = "FILE")]
     secrets: Option<PathBuf>,
-    /// Do not ask for confirmation
+    /// Do not ask, and continue even if an app's data would lose its mount
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
@@ -123,7 +123,14 @@ pub async fn apply(global: &Global, client: &Client, arguments: Apply) -> Result
         bar.finish_and_clear();
         result
     };
-    let request = ApplyRequest { document, secrets, prune: arguments.prune, dry_run: true, expect: None };
+    let request = ApplyRequest {
+        document,
+        secrets,
+        prune: arguments.prune,
+        dry_run: true,
+        allow_unmounted: false,
+        expect: None,
+    };
     let mut result = send("validating", &request).await?;
     if !result.changes.is_empty() {
         if confirm::is_interactive() && !arguments.yes && !arguments.dry_run {
@@ -132,9 +139,12 @@ pub async fn apply(global: &Global, client: &Client, arguments: Apply) -> Result
             output::line(diff(&result));
         }
         if !arguments.dry_run {
-            result =
-                send("applying", &ApplyRequest { dry_run: false, expect: Some(result.digest), ..request })
-                    .await?;
+            // The consent covers only a change whose warnings were shown.
+            let is_confirmed = arguments.yes || confirm::is_interactive();
+            let allow_unmounted = is_confirmed && !result.warnings.is_empty();
+            let request =
+                ApplyRequest { dry_run: false, allow_unmounted, expect: Some(result.digest), ..request };
+            result = send("applying", &request).await?;
         }
     }
     output::report(global, result, |result| {
