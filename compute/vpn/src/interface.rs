@@ -6,6 +6,7 @@ use ipnet::Ipv4Net;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, UdpSocket};
+use stead_engine::forwarding;
 use stead_engine::programs::{command, ip, output};
 use stead_engine::wireguard::{self, MTU};
 use stead_event::NodeId;
@@ -85,6 +86,7 @@ impl Interface {
                 self.add_route(plan.networks.tunnel).await?;
             }
         }
+        forwarding::update().await?;
         self.applied = Some(plan.clone());
         Ok(())
     }
@@ -106,7 +108,6 @@ impl Interface {
 
     async fn add_route(&self, tunnel: Ipv4Net) -> io::Result<()> {
         let (name, label, server) = (&self.name, &self.label, server_address(tunnel));
-        std::fs::write("/proc/sys/net/ipv4/ip_forward", "1")?;
         ip(&format!(
             "address replace {server}/32 dev lo label {label}\n\
              link set {name} mtu {MTU} up\n\
@@ -115,13 +116,13 @@ impl Interface {
         .await
     }
 
-    /// Removes everything, the firewall last. IP forwarding stays on, because other programs may rely on it
-    /// by now.
+    /// Removes everything, the firewall last.
     pub async fn remove(&mut self) -> io::Result<()> {
         self.applied = None;
         if !self.is_clean {
             wireguard::delete(&self.name).await?;
             ip(&format!("address flush dev lo label {}", self.label)).await?;
+            forwarding::update().await?;
             nft(&firewall::delete(&self.name)).await?;
             self.is_clean = true;
         }

@@ -168,12 +168,12 @@ def test_a_volume_is_mounted_again_after_a_failure_and_can_grow(node, tmp_path):
 def test_the_ingress_passes_addresses_and_websockets_and_asks_for_a_sign_in(node, tmp_path):
     echo = r"while read -r line && [ $${#line} -gt 1 ]; do :; done; printf 'HTTP/1.1 101 OK\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\nhello'; cat"
     node.run("oidc", "add", "films", "--origin", "http://films.test")
-    routes = [{"host": "open.test"}, {"host": "films.test", "sign_in": "films"}]
+    routes = [{"host": "open.test"}, {"host": "open.test", "path": "/private", "sign_in": "films"}, {"host": "films.test", "path": "/private", "sign_in": "films"}]
     echoing = web("echo.test", command=["nc", "-ll", "-p", "80", "-e", "sh", "-c", echo], healthcheck={"test": "true"})
     up(node, tmp_path, "front", {"web": {**web(""), "x-stead": {"ingress": routes}}, "echo": echoing})
     _, seen = get(node, "open.test", "/cgi-bin/show", x_forwarded_for="192.0.2.1", remote_user="root")
     assert "HTTP_X_FORWARDED_FOR=127.0.0.1\n" in seen and "HTTP_X_FORWARDED_PROTO=http\n" in seen and "REMOTE_USER" not in seen
-    assert [get(node, host, remote_user="root")[0] for host in ("films.test", "other.test")] == [302, 404]
+    assert [get(node, host, "/private", remote_user="root")[0] for host in ("films.test", "other.test")] == [302, 404]
     with socket.create_connection(("127.0.0.1", urlsplit(node.ready["endpoints"]["ingress"]).port), 20) as client:
         client.sendall(b"GET / HTTP/1.1\r\nHost: echo.test\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
         stream = client.makefile("rb")

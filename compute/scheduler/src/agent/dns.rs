@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_engine::Container;
 use stead_module::net::{ListenOptions, Listener, Peer, serve_raw_tcp};
-use stead_workload::{Instance, Options, Service, Workload};
+use stead_workload::{Instance, Options, Service, Workload, database_of};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -40,17 +40,21 @@ pub struct Resolver {
     #[serde(default)]
     search: Vec<String>,
     links: BTreeMap<String, String>,
+    /// The instance's `resolv.conf` lists the servers instead of the node.
+    #[serde(default)]
+    is_direct: bool,
 }
 
 impl Resolver {
     const FILE: &str = "resolver.json";
 
-    pub fn store(container: &Container, options: &Options) -> io::Result<()> {
+    pub fn store(container: &Container, options: &Options, is_direct: bool) -> io::Result<()> {
         let resolver = Self {
             internal: options.internal,
             servers: options.dns.clone(),
             search: options.dns_search.clone(),
             links: options.links.clone(),
+            is_direct,
         };
         match resolver == Self::default() {
             true => Ok(()),
@@ -58,7 +62,12 @@ impl Resolver {
         }
     }
 
-    fn load(container: &Container) -> Self {
+    /// Whether the instance started with exactly these servers in its `resolv.conf`.
+    pub fn lists(&self, servers: &[IpAddr]) -> bool {
+        self.is_direct && self.servers == servers
+    }
+
+    pub fn load(container: &Container) -> Self {
         let content = std::fs::read(container.directory.join(Self::FILE)).unwrap_or_default();
         serde_json::from_slice(&content).unwrap_or_default()
     }
@@ -107,7 +116,12 @@ impl Agent {
         let (addresses, topology) = (self.scheduler.addresses, Topology(snapshot));
         // The client's own app comes first, so that another app cannot take over a name such as `db`.
         let find = |wanted: &str| {
-            let others = snapshot.active().filter(|other| other.id != own.id);
+            // Clients of one database share its network, but only an administrator's app may redirect a domain.
+            let may_answer = |other: &Workload| {
+                let is_privileged = other.current().is_some_and(|revision| revision.privileged);
+                !wanted.contains('.') || is_privileged || database_of(&other.name).is_some()
+            };
+            let others = snapshot.active().filter(|other| other.id != own.id && may_answer(other));
             [own].into_iter().chain(others).find_map(|workload| {
                 let (name, _) = workload.services().find(|(name, service)| {
                     is_named(workload, name, service, wanted)

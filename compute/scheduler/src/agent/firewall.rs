@@ -7,10 +7,10 @@ use crate::{Addresses, Snapshot};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::net::Ipv4Addr;
-use stead_workload::{FIRST_INSTANCE_ADDRESS, Instance, Port, Workload};
+use stead_workload::{FIRST_INSTANCE_ADDRESS, Instance, Port, Workload, bypasses_sign_in};
 
-/// The prefix of the host's end of each instance's interface.
-pub const LINK_PREFIX: &str = "stv";
+pub use stead_engine::forwarding::LINK_PREFIX;
+
 /// The interface and the table of `overlay/relay.rs`.
 pub const RELAY: &str = "stead-relay";
 
@@ -94,7 +94,7 @@ impl Firewall<'_> {
         }
     }
 
-    fn publish(&self, workload: &Workload, service: &str, port: &Port, rules: &mut Rules) {
+    fn publish(&self, workload: &Workload, service: &str, port: &Port, is_held: bool, rules: &mut Rules) {
         let target = |instance| format!("{} . {}", self.addresses.instance(workload, instance), port.target);
         let targets = Vec::from_iter(workload.ready(service).map(target));
         if targets.is_empty() {
@@ -108,7 +108,12 @@ impl Firewall<'_> {
             port.published,
             round_robin(&targets)
         );
-        rules.inbound += &format!("ip daddr != 127.0.0.0/8 {rule}");
+        // Only its own containers and the node's programs reach the ports of a held app.
+        let clients = match is_held {
+            true => format!("iifname \"{LINK_PREFIX}*\" ip saddr {}/24 ", self.addresses.host(workload, 0)),
+            false => String::new(),
+        };
+        rules.inbound += &format!("{clients}ip daddr != 127.0.0.0/8 {rule}");
         rules.local += &rule;
     }
 
@@ -122,9 +127,13 @@ impl Firewall<'_> {
         let mut rules = Rules::default();
         self.connect_networks(snapshot, &mut rules);
         for workload in snapshot.active() {
-            for (name, service) in workload.services() {
-                for port in service.ports.iter().filter(|port| may_publish(workload, port)) {
-                    self.publish(workload, name, port, &mut rules);
+            let Some(revision) = workload.current() else { continue };
+            for (name, service) in &revision.services {
+                // Admission refuses such ports, but a stored revision may have one.
+                let ports =
+                    service.ports.iter().filter(|port| !bypasses_sign_in(&revision.services, name, port));
+                for port in ports.filter(|port| may_publish(workload, port)) {
+                    self.publish(workload, name, port, snapshot.is_held(workload), &mut rules);
                 }
             }
         }

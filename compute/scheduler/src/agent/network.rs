@@ -1,6 +1,7 @@
 //! The network of an instance: its own namespace, another service's, or the node's.
 
 mod namespace;
+mod sidecar;
 mod topology;
 
 pub(super) use topology::{Network, Topology};
@@ -92,6 +93,10 @@ impl Agent {
             resolver += &format!("search {}\n", inherited.join(" "));
         }
         self.disconnect(container).await?;
+
+        let mut joined = None;
+        // Queries that the node forwards would bypass a VPN.
+        let mut is_direct = false;
         let namespace = if task.host_network {
             self.connect_to_host(container, address).await?;
             (address, gateway) = (Ipv4Addr::LOCALHOST, Ipv4Addr::LOCALHOST);
@@ -103,21 +108,22 @@ impl Agent {
         } else if let Some(name) = assignment.network_owner() {
             let owner = self.usable_owner(assignment, name)?;
             address = owner.address;
-            // Queries that the node forwards would bypass a VPN.
-            if !options.dns.is_empty() {
-                resolver = name_servers(&options.dns);
-            }
+            is_direct = sidecar::has_own_servers(task, &owner.container);
+            joined = Some(owner.container.clone());
             Some(self.connect_through(container, &owner.container).await?)
         } else {
-            Resolver::store(container, options)?;
+            is_direct = sidecar::resolves_directly(assignment);
+            Resolver::store(container, options, is_direct)?;
             let namespace = self.connect(container, address, options).await?;
             if options.no_network {
                 (address, resolver) = (Ipv4Addr::LOCALHOST, String::new());
             }
             Some(namespace)
         };
+
         task.extra_hosts.extend(task.hostname.clone().map(|name| (name, address.to_string())));
-        if assignment.network_owner().is_some() && !options.dns.is_empty() {
+        if is_direct {
+            resolver = name_servers(&options.dns);
             self.add_service_hosts(&assignment.workload, task);
         }
         let Options { links, dns_search, .. } = options;
@@ -126,6 +132,10 @@ impl Agent {
         }
         if !dns_search.is_empty() {
             resolver += &format!("search {}\n", dns_search.join(" "));
+        }
+
+        if let Some(owner) = joined {
+            sidecar::share_names(task, &owner)?;
         }
         Ok((namespace, resolver))
     }

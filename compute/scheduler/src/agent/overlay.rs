@@ -19,12 +19,16 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr as UnixAddress, UnixDatagram};
 use std::sync::Arc;
+use std::time::Duration;
+use stead_engine::forwarding;
 use stead_engine::programs::{command, ip, output};
 use stead_engine::wireguard::{self, KeyPair};
 use stead_module::Host;
 use tokio::time::Instant;
 
 pub(super) const MTU: u32 = wireguard::MTU;
+/// The longest time until a new adapter forwards, or until the traffic of a router that starts later passes.
+const FORWARDING_INTERVAL: Duration = Duration::from_secs(2);
 
 pub struct Overlay {
     /// Unique, because the control sockets of `wireguard-go` are shared by all network namespaces.
@@ -77,6 +81,16 @@ impl Overlay {
 /// Lets replies to connections from loopback return. The firewall drops all other packets to loopback.
 pub(super) fn allow_loopback(interface: &str) -> io::Result<()> {
     fs::write(format!("/proc/sys/net/ipv4/conf/{interface}/route_localnet"), "1")
+}
+
+async fn follow_forwarding() {
+    loop {
+        tokio::time::sleep(FORWARDING_INTERVAL).await;
+        // If the error persists, the next update of the network reports it as a failed check.
+        if let Err(error) = forwarding::update().await {
+            tracing::debug!(%error, "cannot update IP forwarding");
+        }
+    }
 }
 
 impl Agent {
@@ -149,9 +163,20 @@ impl Agent {
 
     /// Deletes the tunnel if a shutdown has stopped the workloads. During a restart, they continue to use it.
     pub async fn close_tunnel(&self) {
-        if self.suspension.current().is_some()
-            && let Err(error) = wireguard::delete(&self.overlay.tunnel).await
-        {
+        if self.suspension.current().is_none() {
+            return;
+        }
+
+        let close = async {
+            wireguard::delete(&self.overlay.tunnel).await?;
+            // Otherwise this node has changed nothing else, and another one may own the relay.
+            if self.overlay.peer().is_some() {
+                relay::apply(None).await?;
+                forwarding::update().await?;
+            }
+            io::Result::Ok(())
+        };
+        if let Err(error) = close.await {
             tracing::warn!(%error, "cannot delete the overlay's tunnel");
         }
     }
@@ -162,11 +187,11 @@ impl Agent {
         if previous.is_none() {
             let peer = self.own_peer().await?;
             if overlay.state.lock().peer.replace(peer).is_none() {
+                self.host().spawn("forwarding", follow_forwarding());
                 self.wake_coordinator();
             }
             let (gateway, node, base) = (addresses.gateway(), self.node_address(), addresses.0);
             ip(&format!("address replace {gateway}/32 dev lo\naddress replace {node}/32 dev lo\nroute replace unreachable {base}/16 metric 1000")).await?;
-            fs::write("/proc/sys/net/ipv4/ip_forward", "1")?;
         }
         let known = overlay.state.lock().dns_port;
         let dns_port = match known {
@@ -206,6 +231,7 @@ impl Agent {
         if has_changed(0) {
             self.update_tunnel(&scripts[0]).await?;
         }
+        forwarding::update().await?;
         let removal = self.remove_stale_flows(snapshot, published, dns_port, has_changed(1));
         conflicts.extend(removal.await.err().map(|error| {
             format!("this node cannot move existing clients to new instances: connection tracking: {error}")

@@ -3,12 +3,12 @@
 //! The node parses it, so it gets no access to the node's files or environment.
 
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use stead_compose::{Application, Source};
 use stead_module::{Failure, codes};
 use stead_workload::Location;
-use stead_workload::{MountKind, Protocol, Route, VolumeOrigin};
+use stead_workload::{MountKind, Protocol, Route, VolumeOrigin, bypasses_sign_in};
 
 /// The file and its variables are stored in the installation's record, which is a secret of at most 64 KiB.
 const MAX_BYTES: usize = 48 << 10;
@@ -153,26 +153,26 @@ impl Pasted {
     }
 }
 
-fn require_sign_in(application: &mut Application, client: &str) -> Result<(), Failure> {
+/// Puts the app's only route behind the sign-in of an OIDC client.
+pub fn require_sign_in(application: &mut Application, client: &str) -> Result<(), Failure> {
     if routes(application).count() != 1 {
         return Err(invalid(
             "a sign-in needs exactly one web address",
             "enter the web port, or keep one entry in `x-stead.ingress`",
         ));
     }
-    for (name, one) in &mut application.deployment.services {
-        if one.task.host_network {
-            return Err(invalid(
-                format!("service {name} uses the node's network, which bypasses the sign-in"),
-                "remove `network_mode: host`",
-            ));
-        }
-        let web_port = one.service.routes.first_mut().map(|route| {
-            route.sign_in = Some(client.to_owned());
-            route.port
-        });
+
+    let definitions = &mut application.deployment.services;
+    for route in definitions.values_mut().flat_map(|one| &mut one.service.routes) {
+        route.sign_in = Some(client.to_owned());
+    }
+
+    // The user has asked for the sign-in, but has not written the ports that the node would refuse.
+    let services =
+        BTreeMap::from_iter(definitions.iter().map(|(name, one)| (name.clone(), one.service.clone())));
+    for (name, one) in definitions {
         one.service.ports.retain(|port| {
-            let is_bypass = port.protocol == Protocol::Tcp && Some(port.target) == web_port;
+            let is_bypass = bypasses_sign_in(&services, name, port);
             application.warnings.push(match is_bypass {
                 true => {
                     format!("port {} is not published, because it would bypass the sign-in", port.published)

@@ -10,8 +10,8 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use stead_engine::Container;
 use stead_engine::programs::{command, ip, output, run};
+use stead_engine::{Container, forwarding};
 use stead_workload::Options;
 
 /// Holds the overlay address of a container that uses the node's network.
@@ -57,6 +57,7 @@ impl Agent {
             );
             output(command("ip", ["-batch", "-"]).current_dir(&container.directory), &outside).await?;
             allow_loopback(&link)?;
+            forwarding::update().await?;
             let destination = match options.internal {
                 true => format!("{}/16", addresses.0),
                 false => "default".to_owned(),

@@ -151,7 +151,7 @@ async fn dump(program: &str, arguments: &[&(dyn AsRef<std::ffi::OsStr> + Sync)])
 /// All IPv4 tables except Stead's.
 pub async fn read() -> Vec<Table> {
     let mut tables = nftables::parse(&dump("nft", &[&"--json", &"--terse", &"list", &"ruleset"]).await);
-    tables.retain(|table| table.name != "ip stead" && table.name != "ip stead-relay");
+    tables.retain(|table| !["ip stead", "ip stead-forward", "ip stead-relay"].contains(&table.name.as_str()));
     // nft does not show the extensions in the rules of iptables-nft, whose base chains have uppercase names.
     let is_iptables =
         |table: &Table| ["INPUT", "FORWARD", "PREROUTING"].iter().any(|name| table.has_chain(name));
