@@ -15,6 +15,7 @@ mod resolve;
 mod resource;
 mod state;
 mod store;
+mod tag;
 mod upstream;
 mod versions;
 
@@ -24,7 +25,7 @@ pub use reference::{check_digest, check_repository};
 pub use resolve::Summary;
 pub use state::Content;
 pub use store::{Images, Upload};
-pub use versions::fuzz_tags;
+pub use tag::fuzz_tags;
 
 use stead_module::accounts::PolicyActions;
 use stead_module::codes::{Code, Page};
@@ -53,7 +54,7 @@ const PAGES: [Page; 3] = [
     Page {
         code: UPSTREAM,
         title: "An upstream registry failed",
-        meaning: "The image is not cached, and its registry is unreachable or refused the request.",
+        meaning: "The image's registry is unreachable, or refused the request.",
         next: "check the image's name, the network and images.upstreams",
     },
 ];
