@@ -146,13 +146,20 @@ def test_a_failed_check_is_never_current(node, upstream, tmp_path):
         upstream.refusals = {part: status}
         checked = stead(node, "app", "outdated", check=False)
         assert checked.returncode == 1 and expected in checked.stdout and "current" not in checked.stdout
-        assert expected in stead(node, "app", "update", "site").stderr
-    assert node.json("app", "update", "site")["unchecked"]
+        for options in ([], ["--yes"]):
+            updated = stead(node, "app", "update", "site", *options, check=False)
+            assert updated.returncode == 1 and expected in updated.stderr and "--no-pull" in updated.stderr
+    assert call(node, node.ready, "POST", "apps/site/update").status >= 400
     upstream.refusals = {}
     upstream.publish("web:latest", "new", architecture="s390x")
     assert f"no image for {ARCHITECTURE}" in stead(node, "app", "outdated", check=False).stdout
     upstream.publish("web:latest", "new")
     assert "outdated" in stead(node, "app", "update", "site", "--dry-run").stdout
+
+    # The cache now has the new manifest, but the app must keep its image.
+    upstream.requests.clear()
+    stead(node, "app", "update", "site", "--no-pull")
+    assert upstream.requests == []
     assert node.json("app", "show", "site")["revision"] == 1
 
 
@@ -161,10 +168,18 @@ def test_newer_versions_come_from_all_pages(node, upstream, tmp_path):
     upstream.tags = ["1.8", "1.9", "1.10", "1.11-rc1", "2", "2.0", "2.1", "3.0\x1b[2J", "latest"]
     assert "1.10, 2.1" in stead(node, "app", "outdated").stdout
     upstream.tags = [f"1.{number}" for number in range(500)]
-    [status] = node.json("app", "outdated")
+    [status] = json.loads(stead(node, "app", "outdated", "--json", check=False).stdout)
     assert status["newer_tags"] == [] and "too long" in status["tags_error"]
     upstream.refusals = {"/tags/": 403}
-    assert "unknown" in stead(node, "app", "outdated").stdout
+    checked = stead(node, "app", "outdated", check=False)
+    assert checked.returncode == 1 and "unknown" in checked.stdout
+    stead(node, "app", "update", "site", "--dry-run")
+
+
+def test_a_build_number_in_the_tag_hides_no_version(node, upstream, tmp_path):
+    up(node, tmp_path, "site", {"web": {"image": upstream.publish("web:2.14.2-ls236", "old")}})
+    upstream.tags = ["2.14.2-ls236", "2.15.1-ls250", "develop-2.16.0-ls251", "arm64v8-2.16.0-ls251"]
+    assert [one["newer_tags"] for one in node.json("app", "outdated")] == [["2.15.1-ls250"]]
 
 
 def test_services_share_the_tag_list_of_their_repository(node, upstream, tmp_path):

@@ -15,7 +15,7 @@ use stead_scheduler::api::{WorkloadInfo, base};
 use stead_scheduler::app_api::{AppStats, Control, ImageStatus, Operation};
 use stead_scheduler::cli::Remote;
 use stead_scheduler::{FAILED, copy};
-use stead_workload::{Deployment, Kind, Phase, State};
+use stead_workload::{Comparison, Deployment, Kind, Phase, State};
 
 const POLL: Duration = Duration::from_millis(100);
 
@@ -38,9 +38,15 @@ pub enum Action {
     /// Start the services that are stopped or have exited
     #[command(after_help = "Example:\n  stead app start blog")]
     Start(Services),
-    /// Replace the containers of an app or of some of its services
-    #[command(after_help = "Example:\n  stead app restart blog web")]
-    Restart(Services),
+    /// Restart an app or some of its services; their containers keep their files
+    #[command(after_help = "Examples:\n  stead app restart blog\n  stead app restart blog web --recreate")]
+    Restart {
+        #[command(flatten)]
+        services: Services,
+        /// Discard the containers' files outside their mounts
+        #[arg(long)]
+        recreate: bool,
+    },
     /// Run a command in a new container with a service's image, volumes and network; the service may be stopped
     #[command(after_help = "Example:\n  stead app run blog web -- ./manage.py migrate")]
     Run {
@@ -83,7 +89,9 @@ pub enum Action {
         name: Option<String>,
     },
     /// Deploy the current images of an app's tags, after a snapshot of its volumes
-    #[command(after_help = "Example:\n  stead app update blog\n\nTo update it every night:\n  \
+    #[command(after_help = "Example:\n  stead app update blog\n\n\
+        To apply only new secrets or restored host paths, even offline:\n  \
+        stead app update blog --no-pull\n\nTo update it every night:\n  \
         stead config set apps.update_cron '0 4 * * *'\n  stead config set apps.auto_update '[\"blog\"]'")]
     Update {
         /// The app
@@ -91,9 +99,12 @@ pub enum Action {
         /// Do not wait for the rollout
         #[arg(short, long)]
         detach: bool,
-        /// Do not ask if data would lose its mount
+        /// Do not ask, and continue even if data would lose its mount
         #[arg(short, long)]
         yes: bool,
+        /// Keep the deployed images, and contact no registry
+        #[arg(long, conflicts_with = "dry_run")]
+        no_pull: bool,
         /// Only show the images and the mounts that would change
         #[arg(long)]
         dry_run: bool,
@@ -266,8 +277,8 @@ async fn stats(remote: &Remote<'_>, name: Option<String>) -> Result<(), Failure>
     Ok(())
 }
 
-/// Fails if any image could not be checked.
-async fn outdated(remote: &Remote<'_>, name: Option<String>) -> Result<u8, Failure> {
+/// Fails if any image could not be checked, or if `needs_tags` is set and any tags could not be listed.
+async fn outdated(remote: &Remote<'_>, name: Option<String>, needs_tags: bool) -> Result<u8, Failure> {
     let apps = for_apps::<Vec<ImageStatus>>(remote, name, "images").await?;
     let all = Vec::from_iter(apps.iter().flat_map(|(app, images)| images.iter().map(move |one| (app, one))));
     report(remote.global, Vec::from_iter(all.iter().map(|(app, one)| with_app(app, one))), |_| {
@@ -286,7 +297,33 @@ async fn outdated(remote: &Remote<'_>, name: Option<String>) -> Result<u8, Failu
         });
         table(&["App", "Service", "Image", "State", "Newer"], "no apps", rows);
     });
-    Ok(if all.iter().any(|(_, one)| one.error.is_some()) { failure::FAILED } else { failure::OK })
+
+    let is_unknown = |one: &ImageStatus| one.error.is_some() || (needs_tags && one.tags_error.is_some());
+    Ok(if all.iter().any(|(_, one)| is_unknown(one)) { failure::FAILED } else { failure::OK })
+}
+
+async fn update(
+    remote: &Remote<'_>,
+    name: &str,
+    yes: bool,
+    no_pull: bool,
+    detach: bool,
+) -> Result<(), Failure> {
+    let mut comparison = match no_pull {
+        true => Comparison::default(),
+        false => review::compare(remote, name, &Deployment::default()).await,
+    };
+    let mut url = remote.url(name).segment("update").maybe("no_pull", no_pull.then_some("true"));
+
+    // No consent helps if a registry is down, so the node names the cause of an incomplete comparison.
+    if yes || comparison.unchecked.is_empty() {
+        let consent = Consent::of(yes);
+        comparison = review::ask(remote, comparison, consent)?;
+        url = consent.sign(url, &comparison);
+    }
+
+    let info = remote.client.post(url, &json!({})).await?;
+    review::finish(remote, info, detach, &comparison).await
 }
 
 pub async fn run(global: &Global, action: Action) -> Result<u8, Failure> {
@@ -294,7 +331,10 @@ pub async fn run(global: &Global, action: Action) -> Result<u8, Failure> {
     match action {
         Action::Stop(services) => control(&remote, Control::Stop, services).await?,
         Action::Start(services) => control(&remote, Control::Start, services).await?,
-        Action::Restart(services) => control(&remote, Control::Restart, services).await?,
+        Action::Restart { services, recreate } => {
+            let action = if recreate { Control::Recreate } else { Control::Restart };
+            control(&remote, action, services).await?
+        }
         Action::Run { no_tty, entrypoint, name, service, command } => {
             let label = prepare(&remote, &name, &service).await?;
             let entrypoint =
@@ -308,17 +348,13 @@ pub async fn run(global: &Global, action: Action) -> Result<u8, Failure> {
             });
         }
         Action::Stats { name } => stats(&remote, name).await?,
-        Action::Outdated { name } => return outdated(&remote, name).await,
+        Action::Outdated { name } => return outdated(&remote, name, true).await,
         Action::Update { name, dry_run, .. } if dry_run => {
             review::confirm(&remote, &name, &Deployment::default(), Consent::Proceed).await?;
-            return outdated(&remote, Some(name)).await;
+            return outdated(&remote, Some(name), false).await;
         }
-        Action::Update { name, detach, yes, .. } => {
-            let comparison =
-                review::confirm(&remote, &name, &Deployment::default(), Consent::of(yes)).await?;
-            let url = remote.url(&name).segment("update");
-            let info = remote.client.post(url, &json!({})).await?;
-            review::finish(&remote, info, detach, &comparison).await?
+        Action::Update { name, detach, yes, no_pull, .. } => {
+            update(&remote, &name, yes, no_pull, detach).await?
         }
     }
     Ok(failure::OK)
