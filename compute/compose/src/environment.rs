@@ -145,3 +145,51 @@ pub fn parse_file(
     }
     Ok(variables)
 }
+
+/// Parses an `env_file` with `format: raw`. A value is the rest of its line, with all quotes, `$` and `#`.
+pub fn parse_raw_file(text: &str, outer: &BTreeMap<String, String>) -> Result<BTreeMap<String, String>> {
+    let mut variables = BTreeMap::new();
+    for (index, line) in stead_text::strip_bom(text).lines().map(str::trim_start).enumerate() {
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+
+        let (name, value) = match line.split_once('=') {
+            Some((name, value)) => (name, Some(value.to_owned())),
+            None => (line, outer.get(line).cloned()),
+        };
+        if name.is_empty() || name.contains(char::is_whitespace) {
+            return Err(format!("line {}: expected NAME=VALUE", index + 1));
+        }
+        variables.extend(value.map(|value| (name.to_owned(), value)));
+    }
+    Ok(variables)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
+
+    #[test]
+    fn a_raw_file_has_comments_and_inherited_variables() {
+        let outer = BTreeMap::from([("SET".to_owned(), "outer".to_owned())]);
+        let found = parse_raw_file("\u{feff}# note\n\n  SET\r\nUNSET\n", &outer);
+        assert_eq!(found, Ok(outer.clone()));
+        assert_eq!(parse_raw_file("A=1\nexport B=secret", &outer), Err("line 2: expected NAME=VALUE".into()));
+    }
+
+    #[test]
+    fn a_raw_file_keeps_every_value_as_it_is() {
+        let rng = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
+        let mut runner = TestRunner::new_with_rng(Config::default(), rng);
+        let files = proptest::collection::btree_map("[A-Z_]{1,4}", "[a $#='\"{}\\\\]{0,12}", 0..5);
+
+        let result = runner.run(&files, |variables| {
+            let text = String::from_iter(variables.iter().map(|(name, value)| format!("{name}={value}\n")));
+            assert_eq!(parse_raw_file(&text, &BTreeMap::new()), Ok(variables));
+            Ok(())
+        });
+        result.unwrap();
+    }
+}
