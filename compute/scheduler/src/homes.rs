@@ -26,6 +26,15 @@ pub fn probes(deployment: &Deployment) -> Probes {
     probes
 }
 
+/// The mount points in a table like `/etc/fstab`, except those of file systems that keep no data.
+pub fn mount_points(table: &str) -> impl Iterator<Item = String> {
+    table.lines().filter_map(|line| match Vec::from_iter(line.split_whitespace())[..] {
+        [_, _, "tmpfs" | "swap", ..] => None,
+        [device, point, ..] if !device.starts_with('#') => Some(point.replace("\\040", " ")),
+        _ => None,
+    })
+}
+
 /// Whether a path is missing, without any sign that it belongs to a disk that is not mounted.
 fn is_new(path: &Path) -> std::io::Result<bool> {
     let mut existing = path;
@@ -43,8 +52,7 @@ fn is_new(path: &Path) -> std::io::Result<bool> {
         return Ok(false);
     }
     let fstab = if_present(std::fs::read_to_string("/etc/fstab"))?.unwrap_or_default();
-    let entries = fstab.lines().filter(|line| !line.trim_start().starts_with('#'));
-    let points = entries.filter_map(|line| Some(line.split_whitespace().nth(1)?.replace("\\040", " ")));
+    let points = mount_points(&fstab);
     let mut related = points.filter(|point| path.starts_with(point) || Path::new(point).starts_with(path));
     Ok(related.all(|point| point == "/" || stead_engine::is_mount_point(point.as_ref())))
 }

@@ -1,16 +1,21 @@
 //! `stead app import`: installs a Compose project of a stopped Docker host, with a copy of its data.
 
+mod files;
 mod host;
 mod mounts;
-mod settings;
+mod networks;
+mod presence;
+mod record;
+mod services;
 
 use super::import::DockerData;
 use super::imported::Imported;
-use super::load::{FileOptions, are_default_files, load_mapped};
+use super::load::{FileOptions, are_default_files};
 use super::review::{self, Consent};
 use super::{install, source};
 use clap::Args;
 use host::{Container, Host};
+use presence::Presence;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
@@ -39,9 +44,11 @@ pub struct Import {
     /// Leave this path of a read-only mount on the host; can be repeated
     #[arg(long, value_name = "PATH")]
     keep: Vec<PathBuf>,
-    /// Use the image tags in the files instead of the versions that Docker ran
-    #[arg(long)]
-    no_pin: bool,
+    #[command(flatten)]
+    overrides: Overrides,
+    /// Import this path although it is empty, or its disk seems to be missing; can be repeated
+    #[arg(long, value_name = "PATH")]
+    assume_mounted: Vec<PathBuf>,
     /// Accept containers that are still recorded as running after a crash
     #[arg(long)]
     assume_stopped: bool,
@@ -51,6 +58,23 @@ pub struct Import {
     /// Change nothing, and report what would be imported
     #[arg(long)]
     dry_run: bool,
+}
+
+/// The settings for which the files take precedence over the containers.
+#[derive(Args)]
+struct Overrides {
+    /// Use the image tags in the files instead of the versions that Docker ran
+    #[arg(long)]
+    no_pin: bool,
+    /// Take this key from the files instead of the containers, as in `web.ports`; can be repeated
+    #[arg(long, value_name = "[SERVICE.]KEY", value_parser = services::parse_key)]
+    from_files: Vec<String>,
+}
+
+impl Overrides {
+    fn uses_files(&self, service: &str, key: &str) -> bool {
+        self.from_files.iter().any(|entry| entry == key || entry.rsplit_once('.') == Some((service, key)))
+    }
 }
 
 struct Project<'a> {
@@ -71,12 +95,13 @@ impl Project<'_> {
         self.own().find(|one| one.label("service") == service)
     }
 
-    /// Adds each container's anonymous volumes to the app, or reports that it is left behind.
-    fn add_containers(&self, app: &mut Application) {
+    /// Adds each container's mounts to the app, or reports that it is left behind.
+    fn add_containers(&self, app: &mut Application, overrides: &Overrides) {
         let mut services = BTreeSet::from_iter(app.deployment.services.keys().cloned());
         for container in self.own() {
-            if services.remove(container.label("service")) {
-                mounts::add_undeclared(app, container);
+            let service = container.label("service");
+            if services.remove(service) {
+                mounts::add_recorded(app, container, overrides.uses_files(service, "volumes"));
             } else {
                 let reason = "is a further replica or has no active service, so its own data is not imported";
                 app.warnings.push(format!("container {} {reason}", container.name));
@@ -187,12 +212,13 @@ impl Import {
             return list(global, host, containers).map(|()| failure::OK);
         };
         let project = Project { name, host, containers };
-        let text = project.complete(&mut self.options)?;
-        let locate = |path: &Path| project.locate(&self.options, path);
-        let (mut app, directory) = load_mapped(&self.options, Path::new("."), locate)?;
-        project.restore_settings(&mut app, &text, !self.no_pin)?;
-        project.add_containers(&mut app);
-        let mut selection = project.select_data(&mut app, &self.keep)?;
+        project.complete(&mut self.options)?;
+
+        let (mut app, directory) = project.load(&mut self.options, &self.overrides)?;
+        project.add_containers(&mut app, &self.overrides);
+        let presence = Presence::new(&project, &directory, &self.assume_mounted)?;
+        let mut selection = project.select_data(&mut app, &self.keep, &presence)?;
+
         for container in project.writers(&selection.docker) {
             let subject = format!("container {}", container.name);
             if container.is_running() && !self.assume_stopped {
@@ -224,10 +250,9 @@ impl Import {
         if self.dry_run {
             return install::preview(global, app, files, strict).await;
         }
-        // The record protects the data from later installs, so the app must never exist without it.
-        let url = remote.url(&app.name).segment("source");
-        remote.client.put(url, &source).await?;
-        let (info, comparison) = install::submit(&remote, app, files, strict, Consent::Proceed).await?;
+        let source = source.to_change()?;
+        let (info, comparison) =
+            install::submit(&remote, app, files, strict, Consent::Proceed, &source).await?;
         let command = format!("stead app install {directory:?} --name {}", info.name);
         remote.note(format_args!("to apply later edits, run `{command}`"));
         review::finish(&remote, info, self.detach, &comparison).await?;

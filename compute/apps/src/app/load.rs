@@ -1,6 +1,7 @@
 //! Reads a project from the files that the command line names.
 
 use clap::Args;
+use serde_json::Value;
 use std::path::{Path, PathBuf};
 use stead_cli::read_text;
 use stead_compose::{Application, MAX_FILE_BYTES, Source};
@@ -13,6 +14,9 @@ pub struct FileOptions {
     /// The Compose file; repeat it to add overrides [default: compose.yaml and compose.override.yaml]
     #[arg(short, long)]
     pub file: Vec<PathBuf>,
+    /// The base of relative paths [default: the directory of the first file]
+    #[arg(long, value_name = "DIR")]
+    pub project_directory: Option<PathBuf>,
     /// Read variables from this file instead of .env; can be repeated
     #[arg(long, value_name = "FILE")]
     pub env_file: Vec<String>,
@@ -29,22 +33,25 @@ pub struct FileOptions {
 
 impl FileOptions {
     pub fn selects_variables(&self) -> bool {
-        !self.env_file.is_empty() || !self.profile.is_empty()
+        !self.env_file.is_empty() || !self.profile.is_empty() || self.project_directory.is_some()
     }
 }
 
 /// Returns the project with its directory. Files are looked up in `base`.
 pub fn load(options: &FileOptions, base: &Path) -> Result<(Application, PathBuf), Failure> {
-    load_mapped(options, base, |path| Ok(path.to_owned()))
+    load_mapped(options, base, |path| Ok(path.to_owned()), &mut |_| Ok(()))
 }
 
-/// Like [`load`]. `locate` translates the path of each file that the project refers to.
+/// Like [`load`]. `locate` translates the path of each file that the project refers to, and `edit`
+/// changes the merged project.
 pub fn load_mapped(
     options: &FileOptions,
     base: &Path,
     locate: impl Fn(&Path) -> Result<PathBuf, Failure>,
+    edit: &mut dyn FnMut(&mut Value) -> Result<(), String>,
 ) -> Result<(Application, PathBuf), Failure> {
-    let FileOptions { file, env_file, name, profile, .. } = options;
+    let FileOptions { file, project_directory, env_file, name, profile, .. } = options;
+    let base = project_directory.as_deref().filter(|_| file.is_empty()).unwrap_or(base);
     let read = |path: &Path| read_if_present(&locate(path).map_err(|failure| failure.message)?);
     let variables = std::env::vars_os()
         .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
@@ -71,11 +78,15 @@ pub fn load_mapped(
             .next("name the file with -f")
     })?;
     let absolute = std::path::absolute(file).map_err(|error| Failure::io(file.display(), &error))?;
-    let directory = absolute.parent().and_then(|parent| parent.canonicalize().ok()).unwrap_or_default();
+    let directory = match project_directory {
+        Some(path) => path.canonicalize().map_err(|error| Failure::io(path.display(), &error))?,
+        None => absolute.parent().and_then(|parent| parent.canonicalize().ok()).unwrap_or_default(),
+    };
     let source = Source { directory: &directory, overrides, ..here };
     let names = Vec::from_iter(files.iter().map(|file| file.to_string_lossy())).join(" + ");
     let invalid = |problem: String| invalid(format!("{names}: {problem}"));
-    let mut project = stead_compose::load(&read_text(file, MAX_FILE_BYTES)?, &source).map_err(invalid)?;
+    let text = read_text(file, MAX_FILE_BYTES)?;
+    let mut project = stead_compose::load_edited(&text, &source, edit).map_err(invalid)?;
     for build in project.builds.values_mut() {
         build.context = locate(Path::new(&build.context))?.display().to_string();
     }

@@ -12,16 +12,24 @@ use stead_module::Failure;
 use stead_scheduler::invalid;
 
 const DEFAULT_DATA_ROOT: &str = "/var/lib/docker";
+const MOUNT_IT: &str = "mount it, and pass Compose files that use a bind mount with -f";
+const CONTAINERD_BLOBS: &str = "/var/lib/containerd/io.containerd.content.v1.content/blobs";
 
 /// The contents of `containers/ID/config.v2.json`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Container {
+    #[serde(skip)]
+    pub id: String,
     pub name: String,
     pub created: String,
     pub config: Value,
     /// The mounts, by their paths in the container.
     pub mount_points: BTreeMap<PathBuf, MountPoint>,
+    #[serde(default)]
+    pub network_settings: Value,
+    #[serde(default)]
+    pub has_been_started_before: bool,
     state: Value,
     driver: String,
     image: String,
@@ -36,6 +44,8 @@ pub struct MountPoint {
     pub source: String,
     #[serde(rename = "RW")]
     pub is_writable: bool,
+    pub spec: Value,
+    driver: String,
 }
 
 impl Container {
@@ -107,7 +117,7 @@ impl Host {
         let mut containers: Vec<Container> = Vec::new();
         for id in self.list("containers")? {
             let path = self.data_root.join(format!("containers/{id}/config.v2.json"));
-            containers.extend(read_json::<Container>(&path)?);
+            containers.extend(read_json::<Container>(&path)?.map(|one| Container { id, ..one }));
         }
         for container in &mut containers {
             container.name = container.name.trim_start_matches('/').to_owned();
@@ -117,6 +127,31 @@ impl Host {
         }
         containers.sort_by_key(|one| (one.label("container-number") != "1", one.name.clone()));
         Ok(containers)
+    }
+
+    /// Returns a container's `hostconfig.json`. Like Docker, it treats a missing file as an empty one.
+    pub fn host_config(&self, container: &Container) -> Result<Value, Failure> {
+        let path = self.data_root.join("containers").join(&container.id).join("hostconfig.json");
+        Ok(read_json(&path)?.unwrap_or_default())
+    }
+
+    /// Returns the settings of a container's image, which Docker has merged into the container's own.
+    pub fn image_config(&self, container: &Container) -> Result<Option<Value>, Failure> {
+        let read_blob = |digest: &Value| match digest.as_str() {
+            Some(digest) => {
+                read_json::<Value>(&self.locate(Path::new(CONTAINERD_BLOBS).join(digest.replace(':', "/")))?)
+            }
+            None => Ok(None),
+        };
+
+        let image = match &container.image_manifest {
+            Some(link) => read_blob(&read_blob(&link["digest"])?.unwrap_or_default()["config"]["digest"])?,
+            None => {
+                let store = self.data_root.join("image").join(&container.driver).join("imagedb/content");
+                read_json::<Value>(&store.join(container.image.replace(':', "/")))?
+            }
+        };
+        Ok(image.map(|image| image["config"].clone()))
     }
 
     /// Returns the directory with a volume's data, which may not exist.
@@ -130,16 +165,19 @@ impl Host {
                 Err(_) => Ok(directory.join("_data")),
             },
             device if flags.any(|flag| matches!(flag, "bind" | "rbind")) => self.locate(device),
-            device => Err(invalid(format!("the data of volume {name} is on {device}"))
-                .next("mount it, and pass Compose files that use a bind mount with -f")),
+            device => Err(invalid(format!("the data of volume {name} is on {device}")).next(MOUNT_IT)),
         }
     }
 
     /// Returns the file or directory that a container has mounted.
     pub fn data(&self, mount: &MountPoint) -> Result<PathBuf, Failure> {
-        match mount.name.as_str() {
-            "" => self.locate(&mount.source),
-            name => self.volume(name),
+        match (mount.name.as_str(), mount.driver.as_str()) {
+            ("", _) => self.locate(&mount.source),
+            (name, "" | "local") => self.volume(name),
+            (name, driver) => {
+                Err(invalid(format!("the data of volume {name} belongs to the plugin {driver}"))
+                    .next(MOUNT_IT))
+            }
         }
     }
 
@@ -202,6 +240,22 @@ mod tests {
         ]);
         assert_eq!(host.volume("bind").unwrap(), host.root.join("data"));
         assert!(host.volume("nfs").unwrap_err().message.contains(":/export"));
+    }
+
+    #[test]
+    fn an_image_of_the_containerd_store_is_found_through_its_manifest() {
+        let container = json!({
+            "Name": "/web", "Created": "", "MountPoints": {}, "State": {}, "Driver": "overlayfs",
+            "Image": "sha256:0", "Config": {}, "ImageManifest": {"digest": "sha256:1"},
+        });
+        let blob = |name: &str| format!("{}/sha256/{name}", &CONTAINERD_BLOBS[1..]);
+        let (_root, host) = host(&[
+            ("var/lib/docker/containers/1/config.v2.json", container),
+            (blob("1").as_str(), json!({"config": {"digest": "sha256:2"}})),
+            (blob("2").as_str(), json!({"config": {"User": "app"}})),
+        ]);
+        let found = &host.containers().unwrap()[0];
+        assert_eq!(host.image_config(found).unwrap(), Some(json!({"User": "app"})));
     }
 
     #[test]

@@ -1,10 +1,12 @@
 //! Finds the data of each mount. Volumes get the names that a later `app install` of the project uses.
 
 use super::host::{Container, MountPoint};
+use super::presence::Presence;
 use super::{Project, docker_volume};
 use crate::app::import::{DockerData, Selection};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use stead_compose::Application;
+use stead_compose::{Application, is_engine_socket};
 use stead_module::Failure;
 use stead_scheduler::invalid;
 use stead_workload::{Mount, MountKind, VolumeOrigin, is_on_every_node};
@@ -12,37 +14,63 @@ use stead_workload::{Mount, MountKind, VolumeOrigin, is_on_every_node};
 /// These directories hold devices, sockets and kernel interfaces rather than data.
 const RUNTIME_PATHS: [&str; 5] = ["/dev", "/proc", "/run", "/sys", "/var/run"];
 
-/// Adds the anonymous volumes that the Compose files do not name, and reports other undeclared mounts.
-pub fn add_undeclared(app: &mut Application, container: &Container) {
+/// Gives a service all mounts of its container. With `uses_files`, it adds only anonymous volumes.
+pub fn add_recorded(app: &mut Application, container: &Container, uses_files: bool) {
     let service = container.label("service");
+    let tasks = app.deployment.services.values().map(|one| &one.task);
+    let sources = BTreeSet::from_iter(tasks.flat_map(|task| &task.mounts).map(|mount| mount.source.clone()));
     let Some(definition) = app.deployment.services.get_mut(service) else {
         return;
     };
     let task = &mut definition.task;
-    for (path, MountPoint { name, source, .. }) in &container.mount_points {
-        let files = task.files.iter().map(|file| &file.target);
-        let mut targets = task.mounts.iter().map(|mount| &mount.target).chain(files);
-        if targets.any(|target| Path::new(target) == path) {
+    let mut warn = |text: String| app.warnings.push(format!("service {service}: {text}"));
+
+    for (path, MountPoint { name, source, is_writable, spec, .. }) in &container.mount_points {
+        let target = path.display().to_string();
+        let mut others = task.files.iter().map(|file| &file.target).chain(task.options.buckets.keys());
+        if others.any(|other| Path::new(other) == path) {
             continue;
         }
-        let target = path.display().to_string();
-        let mut warn = |text: String| app.warnings.push(format!("service {service}: {text}"));
-        if name.len() != 64 || hex::decode(name).is_err() {
-            let data = if name.is_empty() { source } else { name };
+
+        let subpath = spec["VolumeOptions"]["Subpath"].as_str().filter(|_| !uses_files);
+        let subpath = subpath.map(|path| path.trim_start_matches("./").trim_matches('/').to_owned());
+        if let Some(mount) = task.mounts.iter_mut().find(|mount| Path::new(&mount.target) == path) {
+            // `${DATA}:/data` looks like an anonymous volume if the variable is not set.
+            if name.is_empty() && !uses_files && VolumeOrigin::Anonymous.matches(&app.name, &mount.source) {
+                mount.kind = MountKind::Bind;
+                mount.source.clone_from(source);
+            }
+            mount.read_only |= !is_writable && !uses_files;
+            let subpath = subpath.filter(|_| mount.kind == MountKind::Volume);
+            task.options.subpaths.extend(subpath.map(|path| (mount.target.clone(), path)));
+            continue;
+        }
+
+        let mut mount = Mount { target: target.clone(), read_only: !is_writable, ..Mount::default() };
+        let data = if name.is_empty() { source } else { name };
+        let is_anonymous = name.len() == 64 && hex::decode(name).is_ok();
+        if is_anonymous {
+            let mut origin = VolumeOrigin::Image;
+            // An update would drop an image's volume that is inside another mount.
+            if task.mounts.iter().any(|mount| path.starts_with(&mount.target)) {
+                origin = VolumeOrigin::Anonymous;
+                warn(format!("add {target} to `volumes` before the next `app install`"));
+            }
+            mount.source = origin.name(&app.name, &format!("{service}{target}"));
+        } else if uses_files || is_engine_socket(source) {
             warn(format!("{data} is not imported: no file mounts {target}"));
             continue;
+        } else {
+            warn(format!("{data} is mounted at {target}; add it to `volumes` before the next `app install`"));
+            // A volume that the files name explicitly keeps that name.
+            let key = name.strip_prefix(&format!("{}_", container.label("project")));
+            let key = key.filter(|_| !sources.contains(name));
+            mount.source = key.map_or_else(|| data.clone(), |key| format!("{}.{key}", app.name));
+            mount.kind = if name.is_empty() { MountKind::Bind } else { MountKind::Volume };
         }
-        let mut origin = VolumeOrigin::Image;
-        // An update would drop an image's volume that is inside another mount.
-        if task.mounts.iter().any(|mount| path.starts_with(&mount.target)) {
-            origin = VolumeOrigin::Anonymous;
-            warn(format!("add {target} to `volumes` before the next `app install`"));
-        }
-        task.mounts.push(Mount {
-            source: origin.name(&app.name, &format!("{service}{target}")),
-            target,
-            ..Mount::default()
-        });
+
+        task.options.subpaths.extend(subpath.map(|path| (target, path)));
+        task.mounts.push(mount);
     }
 }
 
@@ -62,7 +90,12 @@ fn check_sharing(others: &DockerData, source: &Path, data: &Path) -> Result<(), 
 
 impl Project<'_> {
     /// Selects the data to copy. Data that stays on the host must be read-only.
-    pub fn select_data(&self, app: &mut Application, keep: &[PathBuf]) -> Result<Selection, Failure> {
+    pub fn select_data(
+        &self,
+        app: &mut Application,
+        keep: &[PathBuf],
+        presence: &Presence,
+    ) -> Result<Selection, Failure> {
         let mut selected = Selection::default();
         let mut unused = keep.to_vec();
         for (service, definition) in &mut app.deployment.services {
@@ -94,19 +127,21 @@ impl Project<'_> {
                 let volume = docker_volume(self.name, &app.name, &mount.source);
                 let data = match recorded {
                     Some(point) => self.host.data(point)?,
-                    None if is_relative => source.clone(),
+                    None if is_relative => match source.strip_prefix(&self.host.root) {
+                        Ok(path) => self.host.locate(path)?,
+                        Err(_) => source.clone(),
+                    },
                     None if is_bind => self.host.locate(&source)?,
                     None => self.host.volume(&volume)?,
                 };
                 let shown = data.display();
-                if !data.exists() {
-                    // Docker creates every source of a container, so this data is somewhere else.
-                    if recorded.is_some() {
-                        let problem = format!("service {service} used {shown}, which is missing");
-                        return Err(invalid(problem).next("attach its disk, or remove the mount"));
-                    }
-                    warn(format!("{shown} does not exist, so its mount starts empty"));
+                if recorded.is_none() && VolumeOrigin::Anonymous.matches(&app.name, &mount.source) {
+                    // Only a container knows which anonymous volume was its own.
+                    warn(format!("the anonymous volume at {} starts empty", mount.target));
+                    continue;
                 }
+                presence.check(service, &data)?;
+
                 let is_kept = |path: &PathBuf| source.starts_with(path) || data.starts_with(path);
                 if is_bind && keep.iter().any(is_kept) {
                     // Only the files can make it read-only for later installs too.
@@ -121,7 +156,7 @@ impl Project<'_> {
                     continue;
                 }
                 // The import creates the volume, so it does not have to exist.
-                mount.external &= !data.exists();
+                mount.external = false;
                 app.required_paths.remove(&mount.source);
                 // A later install may copy this path again only if it is the same file on this machine.
                 selected.import.extend((source == data).then(|| source.clone()));
