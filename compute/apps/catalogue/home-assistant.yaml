@@ -1,4 +1,4 @@
-x-stead: {timeout: 20m}
+x-stead: {timeout: 20m, hold: true}
 services:
   web:
     image: ${IMAGE}

@@ -1,5 +1,5 @@
 include: [postgres.yaml, queue.yaml]
-x-stead: {timeout: 30m}
+x-stead: {timeout: 30m, hold: true}
 services:
   web:
     image: ghcr.io/immich-app/immich-server:${VERSION}

@@ -1,4 +1,4 @@
-x-stead: {timeout: 30m}
+x-stead: {timeout: 30m, hold: true}
 services:
   web:
     image: ${IMAGE}

@@ -1,4 +1,4 @@
-x-stead: {timeout: 15m}
+x-stead: {timeout: 15m, hold: true}
 services:
   web:
     image: ${IMAGE}

@@ -91,7 +91,7 @@ fn job(build: &Build, tag: &str, prepared: &Prepared) -> Deployment {
     definition.task.options.build =
         Some(BuildJob { tag: tag.to_owned(), ticket: prepared.ticket.clone().unwrap_or_default() });
 
-    Deployment { services: [("build".into(), definition)].into(), timeout_secs: None }
+    Deployment { services: [("build".into(), definition)].into(), ..Deployment::default() }
 }
 
 /// Logs the job's output until it ends.

@@ -327,7 +327,7 @@ impl Pipelines {
         };
         let deployment = Deployment {
             services: [("runner".into(), Definition { service, task })].into(),
-            timeout_secs: None,
+            ..Deployment::default()
         };
         let submission = Submission {
             kind: Kind::Run,
@@ -335,7 +335,7 @@ impl Pipelines {
             deployment,
             queue: Some(queue),
             summary: Some(summary),
-            dry_run: false,
+            ..Submission::default()
         };
         self.scheduler.submit(&self.system, submission).await.map(|_| name)
     }

@@ -96,6 +96,7 @@ pub fn deployment(name: &str, model: &Model, file: &ModelFile) -> Deployment {
     Deployment {
         services: [(SERVICE.into(), Definition { service, task })].into(),
         timeout_secs: Some(ROLLOUT_TIMEOUT_SECS),
+        ..Deployment::default()
     }
 }
 

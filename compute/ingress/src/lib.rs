@@ -1,6 +1,7 @@
 //! The reverse proxy. On every node, it forwards requests by host name and path to instances and LAN hosts.
 
 mod certificates;
+mod hold;
 mod proxy;
 mod redirect;
 mod routes;
@@ -44,6 +45,7 @@ impl Module for IngressModule {
         scheduler.join_overlay()?;
         let proxy = proxy::Proxy(Arc::new(proxy::Inner {
             host: host.clone(),
+            scheduler: scheduler.clone(),
             routes: Default::default(),
             changed: Default::default(),
         }));

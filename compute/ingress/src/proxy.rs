@@ -2,7 +2,7 @@
 
 use crate::NAME;
 use crate::routes::{Backend, Routes, is_ambiguous};
-use crate::sign_in::{SessionBody, SessionEnd, USER_HEADERS, ended};
+use crate::sign_in::{SessionBody, SessionEnd, USER_HEADERS, earliest, ended};
 use arc_swap::ArcSwap;
 use futures::FutureExt;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
@@ -19,6 +19,7 @@ use stead_module::api::Body;
 use stead_module::net::client::HttpError;
 use stead_module::net::listen::{self, SECURE_TRANSPORT, Upgrade};
 use stead_module::net::{Peer, Service};
+use stead_scheduler::Scheduler;
 use tokio::io::AsyncWriteExt;
 
 const HOP_BY_HOP: [&str; 6] =
@@ -34,6 +35,7 @@ pub struct Proxy(pub Arc<Inner>);
 
 pub struct Inner {
     pub host: Host,
+    pub scheduler: Arc<Scheduler>,
     pub routes: ArcSwap<Routes>,
     /// Signals each change of the routes.
     pub changed: tokio::sync::watch::Sender<()>,
@@ -169,6 +171,9 @@ impl Proxy {
             return unknown_host();
         };
         rewrite(&mut request, peer, authority);
+        if let Some(response) = self.open_link(targets, &request) {
+            return response;
+        }
         if let Some(response) = self.finish_sign_in(targets, peer, &mut request).await {
             return response;
         }
@@ -194,10 +199,13 @@ impl Proxy {
                 return plain(StatusCode::LOOP_DETECTED, "The route leads back to the ingress.");
             }
         }
-        let mut session = None;
+        let mut session = match self.check_hold(targets, target, peer, &mut request) {
+            Ok(session) => session,
+            Err(response) => return *response,
+        };
         if let Some(application) = &target.sign_in {
             match Box::pin(self.sign_in(application, peer, &mut request)).await {
-                Ok(end) => session = Some(end),
+                Ok(end) => session = Some(earliest(session, end)),
                 Err(response) => return *response,
             }
         }

@@ -1,14 +1,16 @@
 //! The routing table, which follows the log and `ingress.routes`.
 
+use crate::hold::Hold;
 use crate::proxy::Proxy;
 use std::collections::HashMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 use stead_module::api::Body;
 use stead_module::net::client::{Endpoint, HttpClient, TcpEndpoint};
 use stead_module::settings::Watch;
+use stead_module::state::Position;
 use stead_module::{codes::Code, health};
 use stead_scheduler::LanRoutes;
 use stead_scheduler::{FAILED, Scheduler, Snapshot};
@@ -32,7 +34,14 @@ pub struct Target {
     pub is_lan: bool,
     pub backends: Vec<Arc<Backend>>,
     pub sign_in: Option<String>,
+    pub hold: Option<Hold>,
     pub next: AtomicUsize,
+}
+
+impl Target {
+    pub fn hold_id(&self) -> Option<Position> {
+        self.hold.as_ref().map(|hold| hold.id)
+    }
 }
 
 #[derive(Default)]
@@ -43,15 +52,16 @@ pub struct Routes {
     backends: HashMap<String, Arc<Backend>>,
 }
 
-/// Whether a server might read the path as being outside `target`, or under a route with another sign-in.
+/// Whether a server might read the path as being outside `target`, or under a route with another sign-in or hold.
 pub fn is_ambiguous(targets: &[Target], target: &Target, path: &str) -> bool {
     let Some(folded) = fold_path(path) else {
         return true;
     };
     targets.iter().any(|other| {
         let is_longer = other.location.path.len() > target.location.path.len();
-        let is_stricter = other.sign_in.is_some() && other.sign_in != target.sign_in;
-        is_longer && is_stricter && other.location.may_match(&folded)
+        let has_other_sign_in = other.sign_in.is_some() && other.sign_in != target.sign_in;
+        let has_other_hold = other.hold.is_some() && other.hold_id() != target.hold_id();
+        is_longer && (has_other_sign_in || has_other_hold) && other.location.may_match(&folded)
     })
 }
 
@@ -73,6 +83,7 @@ impl Routes {
         &mut self,
         location: Location,
         sign_in: Option<String>,
+        hold: Option<Hold>,
         backends: Vec<Arc<Backend>>,
         is_lan: bool,
     ) {
@@ -83,7 +94,7 @@ impl Routes {
             tracing::warn!(route = %location, "ingress.routes overrides the route of an app");
             return;
         }
-        targets.push(Target { location, is_lan, backends, sign_in, next: AtomicUsize::new(0) });
+        targets.push(Target { location, is_lan, backends, sign_in, hold, next: AtomicUsize::new(0) });
         targets.sort_by_key(|target| std::cmp::Reverse(target.location.path.len()));
     }
 
@@ -107,13 +118,20 @@ fn port(workload: &Workload, instance: &Instance, route: &Route) -> u16 {
     own.unwrap_or(route).port
 }
 
+fn hold(scheduler: &Scheduler, snapshot: &Snapshot, app: &Workload) -> Option<Hold> {
+    let id = snapshot.hold_id(app)?;
+    let live = app.instances.iter().filter(|instance| instance.is_live());
+    let instances = live.map(|instance| IpAddr::V4(scheduler.addresses.instance(app, instance))).collect();
+    Some(Hold { id, instances })
+}
+
 fn build(proxy: &Proxy, scheduler: &Scheduler, snapshot: &Snapshot, lan: &LanRoutes) -> Routes {
     let mut routes = Routes::default();
     for route in &lan.routes {
         // The node has validated the setting. Any change of a route ends its WebSockets.
         if let Ok((location, endpoint)) = route.resolve() {
             let backend = routes.backend(proxy, format!("{route:?}"), endpoint);
-            routes.add(location, route.sign_in.clone(), vec![backend], true);
+            routes.add(location, route.sign_in.clone(), None, vec![backend], true);
         }
     }
     for (workload, (name, service)) in
@@ -130,7 +148,13 @@ fn build(proxy: &Proxy, scheduler: &Scheduler, snapshot: &Snapshot, lan: &LanRou
                 let backend = routes.backend(proxy, key, TcpEndpoint::new(&address.to_string()));
                 backends.extend(instance.ready.then_some(backend));
             }
-            routes.add(route.location.clone(), route.sign_in.clone(), backends, false);
+            routes.add(
+                route.location.clone(),
+                route.sign_in.clone(),
+                hold(scheduler, snapshot, workload),
+                backends,
+                false,
+            );
         }
     }
     routes

@@ -20,7 +20,7 @@ use stead_module::net::Peer;
 /// The headers that identify the user to the app. No client may supply them.
 pub const USER_HEADERS: [&str; 4] = ["remote-user", "remote-groups", "remote-name", "remote-email"];
 /// The interval between checks of an open request's session.
-const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+pub const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Completes when the user may no longer use the app.
 pub type SessionEnd = BoxFuture<'static, ()>;
@@ -30,6 +30,14 @@ pub async fn ended(session: &mut Option<SessionEnd>) {
     match session {
         Some(end) => end.await,
         None => std::future::pending().await,
+    }
+}
+
+/// Ends with the first of two sessions.
+pub fn earliest(one: Option<SessionEnd>, other: SessionEnd) -> SessionEnd {
+    match one {
+        Some(one) => futures::future::select(one, other).map(drop).fuse().boxed(),
+        None => other,
     }
 }
 

@@ -206,7 +206,7 @@ impl<'a> Remote<'a> {
             let note = note.into_iter().find(|note| !note.is_empty()).unwrap_or_default();
             vec![
                 info.name,
-                info.phase.to_string(),
+                if info.held { format!("{}, held", info.phase) } else { info.phase.to_string() },
                 format!("{done}/{}", info.replicas.values().sum::<u32>()),
                 info.endpoints.join(" "),
                 note,
@@ -225,11 +225,12 @@ impl<'a> Remote<'a> {
         report(
             self.global,
             self.client.get(self.url(name)).await?,
-            |WorkloadDetails { info, warnings, snapshots, urls, gang }| {
+            |WorkloadDetails { info, warnings, snapshots, urls, rollback_to, gang }| {
                 output::line(format_args!(
                     "{} {name}: {}, revision {}",
                     self.kind, info.phase, info.revision
                 ));
+                info.hold_steps().into_iter().for_each(output::line);
                 let gang =
                     gang.map(|one| format!("gang: {} of {} attempts used", one.attempt, one.max_attempts));
                 [gang, Some(info.message), info.rollback]
@@ -237,6 +238,7 @@ impl<'a> Remote<'a> {
                     .flatten()
                     .filter(|note| !note.is_empty())
                     .chain(urls.iter().map(|url| format!("address: {url}")))
+                    .chain(rollback_to.map(|number| format!("a rollback deploys revision {number}")))
                     .chain(warnings.iter().map(|warning| format!("warning: {warning}")))
                     .for_each(output::line);
                 let rows = info.instances.into_iter().map(|one| {
@@ -383,7 +385,8 @@ impl<'a> Remote<'a> {
     /// Waits unless `detach` is set, and prints the outcome.
     pub async fn finish(&self, submitted: WorkloadInfo, detach: bool) -> Result<(), Failure> {
         let info = if detach { submitted } else { self.wait(&submitted.name).await? };
-        let details = match self.global.json || info.endpoints.is_empty() {
+        let hold_steps = if self.global.json { Vec::new() } else { info.hold_steps() };
+        let details = match self.global.json || info.held || info.endpoints.is_empty() {
             true => None,
             false => self.client.get::<WorkloadDetails>(self.url(&info.name)).await.ok(),
         };
@@ -400,6 +403,7 @@ impl<'a> Remote<'a> {
         for url in details.into_iter().flat_map(|details| details.urls) {
             self.note(format_args!("open {url}"));
         }
+        hold_steps.into_iter().for_each(|step| self.note(step));
         Ok(())
     }
 

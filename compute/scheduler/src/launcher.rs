@@ -35,6 +35,7 @@ struct Client {
     origin: Option<String>,
     redirect_uris: Vec<String>,
     groups: BTreeSet<String>,
+    disabled: bool,
 }
 
 impl Client {
@@ -65,7 +66,7 @@ fn routes(workload: &Workload) -> impl Iterator<Item = &Route> {
 
 impl Scheduler {
     /// The URL of a route at this node's ingress. Without one, it assumes the default port.
-    fn ingress_url(&self, location: &Location) -> String {
+    pub(crate) fn ingress_url(&self, location: &Location) -> String {
         let host = &location.host;
         let path = location.url_path();
         let registry = self.host.registry();
@@ -108,7 +109,7 @@ async fn list(
         None => Permission::AdministerTenant.allows(&caller.identity),
     };
     let mut sites = Vec::from_iter(clients.iter().filter_map(|(id, client)| {
-        let (host, url) = client.site()?;
+        let (host, url) = client.site().filter(|_| !client.disabled)?;
         Some((id, client, host, url))
     }));
     let (snapshot, mut apps) = (scheduler.snapshot()?, Vec::new());
@@ -120,7 +121,7 @@ async fn list(
                 Some(id) => clients.get(id).is_some_and(admits),
                 None => own.is_empty() || own.iter().any(|(_, client, ..)| admits(client)),
             };
-            if is_open && workload.status.phase != Phase::Removing {
+            if is_open && workload.status.phase != Phase::Removing && !snapshot.is_held(workload) {
                 // A registered address accounts for proxies and port forwarding.
                 let registered = own.into_iter().next().map(|(.., url)| url + &location.url_path());
                 apps.push(LauncherApp {

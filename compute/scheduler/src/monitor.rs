@@ -70,6 +70,14 @@ fn checks(scheduler: &Scheduler, gauges: &[Gauge; 3]) -> Vec<(Code, Check)> {
             health::ok("host-paths", health::with_names(summary, pinned.clone(), pinned.len() as u64)),
         ));
     }
+    let held = snapshot.active().filter(|app| snapshot.is_held(app));
+    let held = Vec::from_iter(held.map(|app| app.name.clone()));
+    if !held.is_empty() {
+        let total = held.len() as u64;
+        let summary = format!("until `stead app release`, only administrators reach {}", count(total, "app"));
+        checks.push((FAILED, health::ok("held-apps", health::with_names(summary, held, total))));
+    }
+    checks.extend(crate::bypass::health_checks(&snapshot));
     let problems = scheduler.agent.get().into_iter().flat_map(|agent| agent.problems());
     let full = scheduler.agent.get().into_iter().flat_map(|agent| agent.full_volumes());
     let front_ends = scheduler.agent.get().and_then(|agent| agent.front_end_check());

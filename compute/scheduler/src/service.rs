@@ -1,6 +1,7 @@
 //! The scheduler service: its view of the state, and the changes that users request.
 
 use crate::agent::Agent;
+use crate::hold::{HOLDS, Hold};
 use crate::rpc::Probes;
 use crate::state::{APP_DATA, Networks, PAYLOADS, PEERS, Peer, Removing, SUBJECT, Scaled, WORKLOADS, key};
 use crate::{Addresses, Driver, NOT_FOUND, Settings, coordinator, invalid, monitor, rpc};
@@ -53,8 +54,10 @@ pub struct Snapshot {
     pub(crate) exposed: BTreeMap<u64, BTreeSet<String>>,
     /// The settings of the jobs that are gangs, by their ids.
     pub(crate) gangs: BTreeMap<u64, Gang>,
+    /// The holds of apps, by their ids.
+    pub(crate) holds: BTreeMap<u64, Hold>,
     /// By [`key`].
-    data: BTreeMap<String, AppData>,
+    pub(crate) data: BTreeMap<String, AppData>,
 }
 
 impl Snapshot {
@@ -227,7 +230,9 @@ impl Scheduler {
                 .map(|(_, workload)| workload)
                 .collect();
             workloads.sort_by_key(|workload| workload.id);
-            let (mut networks, mut exposed, mut gangs) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+            let mut networks = BTreeMap::new();
+            let mut exposed = BTreeMap::new();
+            let mut gangs = BTreeMap::new();
             for workload in workloads.iter().filter(|one| matches!(one.kind, Kind::App | Kind::Job)) {
                 let row = format!("{}@{}", key(workload.kind, &workload.name), workload.status.current);
                 let Some(payload) = tables.get(&PAYLOADS, row)? else {
@@ -239,16 +244,23 @@ impl Scheduler {
                     exposed.insert(workload.id, payload.exposed);
                 }
             }
+            let mut holds = BTreeMap::new();
+            for app in workloads.iter().filter(|one| one.kind == Kind::App) {
+                holds.extend(tables.get(&HOLDS, key(app.kind, &app.name))?.map(|hold| (app.id, hold)));
+            }
             let data = tables.scan(&APP_DATA, b"", None, usize::MAX)?.into_iter();
-            *cached = Arc::new(Snapshot {
+            let mut snapshot = Snapshot {
                 revision,
                 networks,
                 exposed,
                 gangs,
+                holds,
                 data: data.map(|(key, data)| (String::from_utf8_lossy(&key).into_owned(), data)).collect(),
                 workloads,
                 peers: tables.get(&PEERS, SUBJECT)?.unwrap_or_default(),
-            });
+            };
+            snapshot.derive_updates(&tables)?;
+            *cached = Arc::new(snapshot);
         }
         Ok(cached.clone())
     }
@@ -294,9 +306,9 @@ impl Scheduler {
 
     pub(crate) async fn deployment_at(&self, app: &Workload, number: u32) -> Result<Deployment, Failure> {
         let tasks = self.tasks(app, number).await?;
-        app.revision(number)
-            .and_then(|revision| crate::state::deployment(revision, tasks))
-            .ok_or_else(missing_revision)
+        let deployment = app.revision(number).and_then(|revision| crate::state::deployment(revision, tasks));
+        let hold = self.snapshot()?.hold_of(app).requested;
+        Ok(Deployment { hold, ..deployment.ok_or_else(missing_revision)? })
     }
 
     async fn tasks(&self, workload: &Workload, revision: u32) -> Result<BTreeMap<String, Task>, Failure> {

@@ -123,7 +123,7 @@ async fn submit(
     let submission = Submission {
         kind: Kind::Vm,
         name: name.to_owned(),
-        deployment: Deployment { services: [(SERVICE.into(), definition)].into(), timeout_secs: None },
+        deployment: Deployment { services: [(SERVICE.into(), definition)].into(), ..Deployment::default() },
         summary: Some(summary),
         ..Submission::default()
     };

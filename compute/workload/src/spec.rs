@@ -77,6 +77,8 @@ pub struct Deployment {
     pub services: BTreeMap<String, Definition>,
     /// The time limit of a rollout. The default is five minutes.
     pub timeout_secs: Option<u64>,
+    /// When the app starts with empty data, only administrators can reach it until one releases it.
+    pub hold: bool,
 }
 
 /// Requirements on a node.
@@ -366,6 +368,9 @@ impl Deployment {
             }
             earlier.push(service.clone());
         }
+        if self.hold {
+            self.check_holdable()?;
+        }
         self.pin_readers();
         self.check_network_owners()?;
         let running: u32 = self.services.values().map(|definition| definition.service.running()).sum();
@@ -383,6 +388,16 @@ impl Deployment {
             definition.apply_options(name)?;
         }
         self.apply_leases()
+    }
+
+    /// Fails if a service listens on its node's own addresses, which a hold cannot close.
+    pub fn check_holdable(&self) -> Result<(), String> {
+        match self.services.iter().find(|(_, one)| one.task.host_network) {
+            Some((name, _)) => Err(format!(
+                "service {name}: a held app cannot use network_mode: host, whose ports are open to everyone"
+            )),
+            None => Ok(()),
+        }
     }
 
     /// The first setting that needs an administrator, in a workload of this name.

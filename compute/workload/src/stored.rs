@@ -22,6 +22,9 @@ record! {
         services: BTreeMap<String, Definition>,
         /// The time limit of a rollout. The default is five minutes.
         timeout_secs: Option<u64>,
+        /// When the app starts with empty data, only administrators can reach it until one releases it.
+        #[serde(skip_serializing_if = "is_default")]
+        hold: bool,
         /// The options of the services that have any.
         #[serde(skip_serializing_if = "BTreeMap::is_empty")]
         options: BTreeMap<String, Options>,
@@ -76,7 +79,12 @@ impl From<Deployment> for StoredDeployment {
             }
         }
 
-        Self { services: deployment.services, timeout_secs: deployment.timeout_secs, options }
+        Self {
+            services: deployment.services,
+            timeout_secs: deployment.timeout_secs,
+            hold: deployment.hold,
+            options,
+        }
     }
 }
 
@@ -92,7 +100,7 @@ impl TryFrom<StoredDeployment> for Deployment {
             return Err(format!("options for the unknown service {name:?}"));
         }
 
-        Ok(Self { services: stored.services, timeout_secs: stored.timeout_secs })
+        Ok(Self { services: stored.services, timeout_secs: stored.timeout_secs, hold: stored.hold })
     }
 }
 

@@ -86,6 +86,11 @@ def test_an_administrator_installs_apps_and_members_open_them(node):
     assert "HTTP/1.1 " in shell(node, "grafana", "web", f"wget -SO- {issuer.replace('https', 'http')}", check=False).stderr
 
 
+def test_an_administrator_opens_and_releases_a_held_app(node):
+    push_whoami(node, "films:1", 8096)
+    browse(node, "held-app", url=url_of(node, "ingress", f"jellyfin.{NAME}"))
+
+
 def test_an_install_finishes_without_its_client(node):
     body = {"compose": {"text": COMPOSE.replace("8099", "8098")}, "settings": {"SIGN_IN": "on"}}
     send(node, node.admin, "POST", "apps/left/installation", body).close()
@@ -97,7 +102,7 @@ def test_an_install_finishes_without_its_client(node):
     wait_for(lambda: call(node, node.admin, "GET", "apps/left").json["phase"] == "running")
     assert last_step(node, "apps/left/installation", body)["result"]["endpoints"] == [f"left.{NAME}", "8098/tcp"]
     assert visit(node, "left") == (200, "Hello, stranger. Welcome.")
-    assert "app.left" not in node.run("oidc", "list").stdout
+    assert "nobody (disabled)" in node.run("oidc", "list").stdout
 
 
 def test_a_pasted_file_cannot_use_the_node(node, tmp_path):

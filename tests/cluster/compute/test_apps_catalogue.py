@@ -87,7 +87,7 @@ def test_the_cluster_accepts_every_template_and_a_dry_run_changes_nothing(node):
 def test_an_install_sets_up_secrets_https_snapshots_and_a_client_once(node, tmp_path):
     done = install(node, "grafana", "charts", "--host", "Charts.test", "--set", "IMAGE=stand-in:1", "--set", "ISSUER_ADDRESS=192.0.2.7")
     first, url = secrets(node, "charts."), f"https://charts.test:{node.ready['endpoints']['ingress'].rsplit(':', 1)[1]}"
-    assert set(first) == {"admin-password", "catalogue", "oidc-secret", "secret-key"} and len(set(first.values())) == 4
+    assert set(first) == {"admin-password", "oidc-secret", "secret-key"} and len(set(first.values())) == 3
     assert not any(value in done.stdout + done.stderr for value in first.values())
     assert url in done.stdout and "stead secret get app.charts.admin-password" in done.stdout and "no backup target" in done.stdout
     assert get(node, "charts.test") == (200, "one")
@@ -112,7 +112,8 @@ def test_an_install_sets_up_secrets_https_snapshots_and_a_client_once(node, tmp_
     assert "rolled back" in install(node, "grafana", "charts", "--host", "other.test", "--set", "IMAGE=broken:1", check=False).stderr
     assert (clients(node), secrets(node, "charts.")) == (registered, first)
     install(node, "grafana", "charts", "--host", "moved.test", "--set", "URL=https://moved.test/")
-    assert clients(node)["app.charts"] == registered["app.charts"] | {"redirect_uris": ["https://moved.test/login/generic_oauth"]}
+    moved = clients(node)["app.charts"]
+    assert (moved["redirect_uris"], moved["groups"]) == (["https://moved.test/login/generic_oauth"], ["family"])
 
     node.run("app", "down", "charts")
     assert "not installed from the template n8n" in install(node, "n8n", "charts", check=False).stderr
@@ -120,7 +121,7 @@ def test_an_install_sets_up_secrets_https_snapshots_and_a_client_once(node, tmp_
     assert "app.charts.secret-key is missing" in install(node, "grafana", "charts", check=False).stderr
     node.run("trash", "restore", "secret/app.charts.secret-key")
     install(node, "grafana", "charts", "--set", "SIGN_IN=off")
-    assert "app.charts" not in clients(node) and secrets(node, "charts.")["secret-key"] == first["secret-key"]
+    assert clients(node)["app.charts"]["disabled"] and secrets(node, "charts.")["secret-key"] == first["secret-key"]
 
 
 def test_a_written_template_takes_over_an_installation(node, tmp_path):
@@ -139,7 +140,9 @@ def test_a_written_template_takes_over_an_installation(node, tmp_path):
 
 def test_forward_authentication_protects_the_app(node):
     install(node, "uptime-kuma", "status", "--set", "IMAGE=stand-in:1")
-    assert get(node, "status.lab.test")[0] == 302
+    assert get(node, "status.lab.test")[0] == 403
+    stead(node, "app", "release", "status")
+    wait_for(lambda: get(node, "status.lab.test")[0] == 302)
     install(node, "uptime-kuma", "status", "--set", "SIGN_IN=off")
     wait_for(lambda: get(node, "status.lab.test") == (200, "one"))
 

@@ -136,7 +136,7 @@ impl RunOptions {
         };
         Ok(Deployment {
             services: [(SERVICE.into(), Definition { service, task })].into(),
-            timeout_secs: None,
+            ..Deployment::default()
         })
     }
 }

@@ -1,0 +1,191 @@
+//! Keeps an app closed until an administrator has set it up, because its first visitor would become its owner.
+//!
+//! A hold starts in the append that gives the app empty data, and only a release ends it. No member can append these
+//! events until all members support them, so an ingress that ignores holds never sees a held app.
+
+pub mod access;
+
+use crate::service::require_administrator;
+use crate::state::{SUBJECT, key};
+use crate::{Scheduler, Snapshot, invalid};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use stead_module::Failure;
+use stead_module::auth::Caller;
+use stead_module::state::{EventKind, Position, Schema, StateError, Table, Transaction, Writer, feature};
+use stead_volumes::Volumes;
+use stead_workload::{DataSnapshot, Deployment, Kind, Revision, Workload};
+
+/// By [`key`]. A row goes to the trash with its app.
+pub const HOLDS: Table<Hold> = Table::new("holds");
+
+/// The state of an app's hold.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub struct Hold {
+    /// The latest deployment asks for a hold whenever the app starts with empty data.
+    pub requested: bool,
+    /// While the app is held, the position at which the hold began. It also identifies the hold.
+    pub since: Option<Position>,
+    /// The newest revision at the last release. The snapshots of earlier ones may precede the app's setup.
+    released_in: u32,
+}
+
+stead_module::events! {
+    "hold-configured" HoldConfigured { key: String, requested: bool }
+    "held" Held { key: String }
+    "released" Released { key: String, revision: u32 }
+}
+
+fn update(tables: &mut Writer<'_, '_>, key: &str, change: impl FnOnce(&mut Hold)) -> Result<(), StateError> {
+    let mut hold = tables.get(&HOLDS, key)?.unwrap_or_default();
+    change(&mut hold);
+    tables.put(&HOLDS, key, &hold)
+}
+
+pub fn with_holds(schema: Schema) -> Schema {
+    schema
+        .on::<HoldConfigured>(|tables, event| {
+            update(tables, &event.data.key, |hold| hold.requested = event.data.requested)
+        })
+        .on::<Held>(|tables, event| update(tables, &event.data.key, |hold| hold.since = Some(event.position)))
+        .on::<Released>(|tables, event| {
+            update(tables, &event.data.key, |hold| {
+                hold.since = None;
+                hold.released_in = event.data.revision;
+            })
+        })
+}
+
+/// The part of a deployment that concerns the hold.
+pub struct HoldRequest {
+    requested: bool,
+    /// An app from a backup has its data, so it is held only if it was held then.
+    was_held: Option<bool>,
+    holdable: Result<(), String>,
+}
+
+impl HoldRequest {
+    pub fn new(deployment: &Deployment, was_held: Option<bool>) -> Self {
+        Self { requested: deployment.hold, was_held, holdable: deployment.check_holdable() }
+    }
+}
+
+fn volumes(revision: &Revision) -> BTreeSet<String> {
+    revision.services.values().flat_map(|service| service.volumes.iter().cloned()).collect()
+}
+
+/// Whether an update replaces a volume with one that does not exist yet. The app may then offer its setup again.
+fn starts_over(old: &BTreeSet<String>, new: &BTreeSet<String>, existing: &BTreeSet<String>) -> bool {
+    let drops_one = !old.is_subset(new);
+    drops_one && new.difference(old).any(|volume| !existing.contains(volume))
+}
+
+impl Snapshot {
+    pub(crate) fn hold_of(&self, workload: &Workload) -> Hold {
+        self.holds.get(&workload.id).copied().unwrap_or_default()
+    }
+
+    /// The id of the app's hold, while it is held.
+    pub fn hold_id(&self, workload: &Workload) -> Option<Position> {
+        self.hold_of(workload).since
+    }
+
+    /// Whether only administrators may reach the app.
+    pub fn is_held(&self, workload: &Workload) -> bool {
+        self.hold_id(workload).is_some()
+    }
+
+    /// Holds an app again if a rollback restores data from before its release.
+    pub(crate) fn hold_restored(
+        &self,
+        app: &Workload,
+        restored: &DataSnapshot,
+        transaction: &mut Transaction,
+    ) -> Result<(), Failure> {
+        let hold = self.hold_of(app);
+        if hold.since.is_none() && restored.revision < hold.released_in {
+            transaction.append(SUBJECT, &Held { key: key(app.kind, &app.name) })?;
+        }
+        Ok(())
+    }
+}
+
+impl Scheduler {
+    /// Adds the hold's events to the transaction that commits a revision.
+    pub(crate) fn append_hold(
+        &self,
+        snapshot: &Snapshot,
+        (kind, name): (Kind, &str),
+        revision: &Revision,
+        request: &HoldRequest,
+        transaction: &mut Transaction,
+    ) -> Result<(), Failure> {
+        if request.requested && kind != Kind::App {
+            return Err(invalid("only an app can be held"));
+        }
+
+        let app = snapshot.find(kind, name).ok();
+        let hold = app.map(|app| snapshot.hold_of(app)).unwrap_or_default();
+        let begins = match app.and_then(Workload::current) {
+            None => request.was_held.unwrap_or(request.requested),
+            Some(current) if request.requested && hold.since.is_none() => {
+                let existing = self.host.require::<Volumes>()?.names_with_prefix("")?;
+                starts_over(&volumes(current), &volumes(revision), &existing)
+            }
+            Some(_) => false,
+        };
+        if begins || hold.since.is_some() {
+            request.holdable.clone().map_err(invalid)?;
+        }
+
+        // During a rolling upgrade, a new hold fails the commit, but an ordinary update must still work.
+        let needed = feature(self.host.name(), HoldConfigured::KIND);
+        let can_record = begins || self.host.cluster().members_lacking(&needed).is_empty();
+        if hold.requested != request.requested && can_record {
+            let event = HoldConfigured { key: key(kind, name), requested: request.requested };
+            transaction.append(SUBJECT, &event)?;
+        }
+        if begins {
+            transaction.append(SUBJECT, &Held { key: key(kind, name) })?;
+        }
+        Ok(())
+    }
+
+    /// Opens a held app to everyone. It does nothing to an app that is not held.
+    pub(crate) async fn release(&self, caller: &Caller, name: &str) -> Result<(), Failure> {
+        require_administrator(caller, "the first visitor of a released app may become its owner")?;
+
+        let snapshot = self.current().await?;
+        if !snapshot.is_held(snapshot.find(Kind::App, name)?) {
+            return Ok(());
+        }
+
+        self.change(caller, Kind::App, name, |_, app, transaction| {
+            let revision = app.revisions.last().map_or(0, |newest| newest.number);
+            Ok(transaction.append(SUBJECT, &Released { key: key(Kind::App, name), revision })?)
+        })
+        .await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(text: &str) -> BTreeSet<String> {
+        text.split_whitespace().map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn only_an_empty_replacement_of_a_volume_starts_over() {
+        let old = names("db files");
+        let existing = names("db files earlier");
+        let update_to = |new: &str| starts_over(&old, &names(new), &existing);
+
+        assert!(update_to("db2 files"));
+        assert!(!update_to("db files"));
+        assert!(!update_to("db files cache"));
+        assert!(!update_to("db"));
+        assert!(!update_to("earlier files"));
+    }
+}
