@@ -19,17 +19,27 @@ pub struct Pruned {
 
 impl Repository {
     /// Removes the snapshots that `retention` does not keep, and rewrites the packs with more than `compact_percent` of
-    /// garbage. An incomplete snapshot never takes the place of a complete one.
+    /// garbage. An incomplete snapshot never takes the place of a complete one. A snapshot with a damaged manifest cannot be
+    /// restored, and is removed once a later one is complete.
     pub fn retain(&self, mut retention: Retention, compact_percent: u8) -> Result<Pruned> {
         // After a failed verification, the index alone cannot show that a snapshot is complete.
         let mut verification = self.catalog.needs_recheck().then(|| Verification::new(self, &|_| {}));
         let mut removed = self.numbers()?;
         let (mut log_blocks, mut pages, mut absent) = (HashSet::new(), HashSet::new(), HashSet::new());
         let mut thinned = Vec::new();
+        let mut has_complete = false;
         while !retention.is_satisfied()
             && let Some(number) = removed.pop()
         {
-            let snapshot = self.snapshot(number)?;
+            // The second read keeps a garbled transfer from removing an intact snapshot.
+            let snapshot = match self.snapshot(number).or_else(|_| self.snapshot(number)) {
+                Err(BackupError::Damaged(why)) if has_complete => {
+                    tracing::warn!(number, why, "removing a damaged snapshot");
+                    thinned.push(number);
+                    continue;
+                }
+                result => result?,
+            };
             if !retention.wants(snapshot.created) {
                 thinned.push(number);
                 continue;
@@ -40,6 +50,7 @@ impl Repository {
             };
             if missing.blocks.is_empty() {
                 retention.keep(snapshot.created);
+                has_complete = true;
             }
             log_blocks.extend(snapshot.log_blocks().copied());
             pages.extend(snapshot.roots);

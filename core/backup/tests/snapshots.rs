@@ -201,6 +201,24 @@ fn any_flipped_bit_is_detected_and_the_next_backup_is_intact() {
 }
 
 #[test]
+fn a_damaged_manifest_is_pruned_only_behind_a_complete_snapshot() {
+    let dir = tempdir().unwrap();
+    let mut cluster = Cluster::new();
+    let prune = || Repository::open(dir.path()).unwrap().retain(Calendar::default().retention(5), 10);
+    for content in ["first", "second"] {
+        cluster.put("a", content);
+        cluster.back_up(dir.path());
+    }
+
+    fs::write(dir.path().join("snapshots/00000002"), "damaged").unwrap();
+    assert!(matches!(prune(), Err(BackupError::Damaged(_))));
+
+    cluster.back_up(dir.path());
+    assert_eq!(prune().unwrap().removed, [2]);
+    assert!(verifies(dir.path(), 1) && verifies(dir.path(), 3));
+}
+
+#[test]
 fn a_writer_excludes_other_commands() {
     let dir = tempdir().unwrap();
     let _writer = Repository::open_or_init(dir.path()).unwrap();
