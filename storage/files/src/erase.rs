@@ -125,7 +125,7 @@ async fn handle(
         return Ok(Json(report));
     }
 
-    files.objects.keep_folders_closed(&request.bucket).await;
+    files.objects.keep_folders_closed(&request.bucket).await?;
 
     let scope = Scope::new(&files.host, &caller);
     let erased = Erased { bucket: request.bucket };

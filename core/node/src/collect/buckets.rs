@@ -101,8 +101,7 @@ impl Bucket {
 
     async fn keep_folders_closed(&self, host: &Host) -> Result<(), ApiError> {
         let host = host.for_tenant(self.names.tenant()).await?;
-        stead_objects::Objects::new(host.context().clone()).keep_folders_closed(&self.name).await;
-        Ok(())
+        Ok(stead_objects::Objects::new(host.context().clone()).keep_folders_closed(&self.name).await?)
     }
 
     async fn evict(&self, host: &Host, excess: Excess) -> Result<(), ApiError> {

@@ -276,13 +276,16 @@ async fn prune(node: &NodeState, write: &WriteContext, before: Timestamp) -> Res
         };
         due.extend(has_work.then(|| names.tenant().clone()));
     }
-    for tenant in &due {
+    'tenants: for tenant in &due {
         // Nobody can read the files of a deleted tenant, which has no host.
         if let Ok(host) = node.running()?.host.for_tenant(tenant).await {
             let objects = stead_objects::Objects::new(host.context().clone());
             let buckets = host.context().views.names()?.buckets()?;
             for (bucket, _) in buckets {
-                objects.keep_folders_closed(&bucket).await;
+                if let Err(error) = objects.keep_folders_closed(&bucket).await {
+                    tracing::warn!(bucket, %error, "keeping a tenant's history, which a closed folder needs");
+                    continue 'tenants;
+                }
             }
         }
 

@@ -10,28 +10,24 @@ use stead_runtime::blocking;
 impl Objects {
     /// Writes the markers of a bucket's closed folders that have none. Call it before you remove history.
     ///
-    /// Failures are only logged, because a full disk or quota must not prevent the removal that frees space.
-    pub async fn keep_folders_closed(&self, bucket: &str) {
+    /// After a failure, the history must stay. A full disk or quota is only logged, because the removal frees space.
+    pub async fn keep_folders_closed(&self, bucket: &str) -> Result<(), ObjectError> {
         let context = self.context().clone();
         let name = bucket.to_owned();
-        let folders = match blocking(move || context.views.names()?.unmarked_folders(&name)).await {
-            Ok(folders) => folders,
-            Err(error) => {
-                tracing::warn!(bucket, %error, "cannot search for closed folders without a marker");
-                return;
-            }
-        };
+        let folders = blocking(move || context.views.names()?.unmarked_folders(&name)).await?;
 
         for folder in folders {
             match self.renew_marker(bucket, &folder).await {
                 // A client was first, and its marker has inherited the permissions.
                 Ok(()) | Err(ObjectError::Precondition(_)) => {}
-                Err(error) => {
+                Err(error @ (ObjectError::Full | ObjectError::QuotaExceeded { .. })) => {
                     tracing::warn!(bucket, folder, %error, "cannot write the marker of a closed folder")
                 }
+                Err(error) => return Err(error),
             }
             tokio::task::yield_now().await;
         }
+        Ok(())
     }
 
     async fn renew_marker(&self, bucket: &str, folder: &str) -> Result<(), ObjectError> {
