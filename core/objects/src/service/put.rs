@@ -71,8 +71,8 @@ impl Objects {
                 reservation.resize(verify.content_length.unwrap_or(0))?;
                 self.check_conflicts(&Changes::one(&identity, &via.protocol, &bucket, &key, Effect::Replace))
                     .await?;
-                crate::wait_for_budget(&self.context, &bucket, verify.content_length.unwrap_or(0)).await?;
             }
+            crate::wait_for_budget(&self.context, &bucket, verify.content_length.unwrap_or(0)).await?;
             let (cipher, encryption) = self.begin(self.secret_for(&bucket, mode)?).unzip();
             let (mut storage_options, mut max_bytes) =
                 (self.storage_options(&bucket, verify.content_length, cipher)?, limits.put_bytes);
