@@ -11,7 +11,9 @@ use stead_event::Cid;
 use stead_module::space::ErasedStates;
 use stead_objects::{ObjectError, ReadContext, Reader};
 use stead_view::names::live_roots;
-use stead_view::{Names, ObjectRecord, Pinned};
+use stead_view::{ListQuery, Names, ObjectRecord, Pinned};
+
+const PAGE: usize = 1000;
 
 /// The pins of the bucket that hold an erased file, under its name or with its content. Blocking.
 pub(crate) fn find_pins(
@@ -83,7 +85,7 @@ impl<'a> Search<'a> {
             let keys = keys_of(pin, &file.key);
             let is_erased = keys.iter().any(|key| self.keys.contains(key.as_str()))
                 || (self.has_content(&file)? && (self.erasure.may_erase)(&keys[0]));
-            if is_erased && !self.is_stored(&file, &keys)? {
+            if is_erased && !self.is_stored(&file, &keys)? && !self.is_moved(&file)? {
                 return Ok(true);
             }
         }
@@ -103,7 +105,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Whether a pinned file still exists under its name.
+    /// Whether a pinned file exists under one of these keys.
     fn is_stored(&self, file: &Planned, keys: &[String]) -> Result<bool, ObjectError> {
         for key in keys {
             if let Some(object) = self.names.object(self.erasure.bucket, key)?
@@ -114,6 +116,27 @@ impl<'a> Search<'a> {
             }
         }
         Ok(false)
+    }
+
+    /// Whether a pinned file exists under another name. The erased file then only had its former name.
+    fn is_moved(&self, file: &Planned) -> Result<bool, ObjectError> {
+        let mut query = ListQuery { max: PAGE, ..ListQuery::default() };
+        loop {
+            let page = self.names.list(self.erasure.bucket, &query)?;
+            let candidates = page.objects.into_iter().filter(|(_, object)| object.size == file.size);
+
+            // The result must reveal nothing about another member's files.
+            let keys =
+                Vec::from_iter(candidates.map(|(key, _)| key).filter(|key| (self.erasure.may_erase)(key)));
+            if self.is_stored(file, &keys)? {
+                return Ok(true);
+            }
+
+            query.after = page.next;
+            if query.after.is_none() {
+                return Ok(false);
+            }
+        }
     }
 
     /// The digest of an object's plain text. `None` if the node lacks its key, as it does a customer's.

@@ -107,9 +107,11 @@ def test_a_pin_stays_while_its_files_exist(node: Node, tmp_path: Path) -> None:
     node.run("mv", "box/site/kept.txt", "box/renamed.txt")
     put(node, {"copy": SECRET, "second-copy": FILES["kept.txt"], "same-size": os.urandom(len(SECRET))})
     node.run("rm", "box/copy", "box/second-copy", "box/same-size")
+    put(node, {"site/kept.txt": b"an unrelated file under the former name"})
+    node.run("rm", "box/site/kept.txt")
 
     report = node.json("erase", "box/", "--yes")
-    assert (report["objects"], report["ipfs_pins"]) == (3, [])
+    assert (report["objects"], report["ipfs_pins"]) == (4, [])
     node.run("gc")
     node.run("ipfs", "export", root, tmp_path / "out.car")
 
