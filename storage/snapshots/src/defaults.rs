@@ -1,6 +1,6 @@
 //! Gives the homes and every shared bucket a snapshot schedule, once the set-up has turned that on.
 
-use crate::schedule::{SCHEDULES, STOPPED, SnapshotSchedule, scheduler};
+use crate::schedule::{SCHEDULES, STOPPED, Scheduled, SnapshotSchedule, scheduler};
 use crate::service::{Result, Snapshots};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -116,6 +116,8 @@ impl Snapshots {
             return Ok(());
         }
 
+        // The revisions of this state keep a default from replacing a schedule that is set meanwhile.
+        let tables = self.host.state().read_local(&scheduler())?;
         let mut buckets = self.shared_buckets().await?;
         buckets.insert(HOME_BUCKET.to_owned());
         for table in [&SCHEDULES, &STOPPED] {
@@ -135,7 +137,14 @@ impl Snapshots {
             }
 
             let schedule = SnapshotSchedule { every_secs: EVERY_SECS, keep: KEEP, calendar: None };
-            self.set_schedule(&scheduler(), &bucket, Some(schedule)).await?;
+            let event = Scheduled { bucket_id: self.bucket_id(&bucket)?, schedule: Some(schedule) };
+            let mut transaction = self.host.state().transaction(&scheduler());
+            transaction.expect(&bucket, tables.revision(&bucket)?);
+            transaction.append(&bucket, &event)?;
+            match transaction.commit().await {
+                Ok(_) | Err(StateError::Conflict) => {}
+                Err(error) => return Err(error.into()),
+            }
         }
         Ok(())
     }
