@@ -2,6 +2,7 @@
 // "Restore to a time": asks for a time, shows the node's preview, and then lets the node restore.
 
 import { path, post } from '../api.js';
+import { checkbox } from '../controls.js';
 import { h, put } from '../dom.js';
 import { count, leaf, many } from '../format.js';
 import { attempt, dialog, field, form, table, toast } from '../ui.js';
@@ -9,7 +10,7 @@ import { reportClosed } from './reopen.js';
 
 /** @typedef {'restore' | 'revert' | 'trash' | 'rename' | 'keep' | 'fail'} Action */
 /** @typedef {{key: string, action: Action, reason?: string, closed?: boolean}} Change */
-/** @typedef {{bucket: string, path: string, at: string, by?: string, dry_run?: boolean, planned?: number}} Request */
+/** @typedef {{bucket: string, path: string, at: string, by?: string, allow_incomplete?: boolean, dry_run?: boolean, planned?: number}} Request */
 /** @typedef {Record<'restored' | 'reverted' | 'trashed' | 'folders' | 'kept' | 'failed' | 'position' | 'planned', number>} Counts */
 /** @typedef {Counts & {changes: Change[], unreadable: string | null, undo: Request | null, next: string | null}} Report */
 /** @typedef {Report & {closedKeys: string[]}} Outcome */
@@ -110,6 +111,9 @@ export function restoreToTime(bucket, key, done) {
     h('p', {}, 'Deleted and overwritten files come back, and newer files go to the trash. You see the changes first.'),
     field('Time', 'time', { type: 'datetime-local', step: '1', required: true, value: localTime(Date.now() - HOUR_MS) }),
     field('Only changes by', 'by', {}, "A user name. Leave it empty to take back everybody's changes."),
-  ], 'Preview', (/** @type {Record<string, string>} */ { time, by }) => (
-    previewRestore({ bucket, path: key, at: new Date(time).toISOString(), by: by.trim() || undefined }, done)));
+    checkbox('If part of the history has expired, restore the rest', 'incomplete'),
+  ], 'Preview', (/** @type {Record<string, string>} */ { time, by, incomplete }) => {
+    const at = new Date(time).toISOString();
+    return previewRestore({ bucket, path: key, at, by: by.trim() || undefined, allow_incomplete: Boolean(incomplete) }, done);
+  });
 }
