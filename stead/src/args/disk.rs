@@ -23,8 +23,8 @@ Examples:
 
 The node stays online. The command waits until existing data is protected, and
 fails if some stays unprotected. You can repeat it after an interruption. Pool
-disks also hold the node's keys. A directory on the system disk stores nothing,
-and only lets the data directory fill that disk.
+disks also hold the node's keys. A directory on the system disk stores and
+protects nothing: it only lets the data directory fill that disk, and succeeds.
 
 A device is erased, formatted as ext4, and mounted at /mnt/stead/SERIAL through
 /etc/fstab. For a directory outside /mnt/stead, the systemd service needs
