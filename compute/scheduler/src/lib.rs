@@ -9,14 +9,18 @@ pub mod api;
 pub mod app_api;
 mod assess;
 mod auto_update;
+mod bypass;
 pub mod cli;
 mod compare;
 mod control;
 mod coordinator;
 pub mod copy;
+mod data_steps;
 mod devices;
 mod dns_transport;
+pub mod download;
 mod driver;
+mod hold;
 mod homes;
 mod image_origins;
 mod image_volumes;
@@ -30,6 +34,7 @@ mod monitor;
 mod moves;
 mod owned_volumes;
 mod procedure;
+pub mod repositories;
 mod resource;
 mod rollback;
 mod rpc;
@@ -46,9 +51,13 @@ pub use auto_update::schedule_updates;
 pub use devices::{Attachment, DEVICE_IN_USE, DEVICE_NOT_FOUND, DeviceProvider};
 pub use dns_transport::{Transport, exchange, read_message, write_message};
 pub use driver::{Driver, Launch, missing_programs, required_programs};
+pub use hold::access as hold_access;
+pub use homes::mount_points;
 pub use ingress::LanRoutes;
 pub use moves::{AppMove, move_app};
 pub use service::{Scheduler, Snapshot};
+pub use sources::api::{CurrentInstallation, client_id};
+pub use sources::{Installation, SignInClient, SourceChange};
 pub use submit::Submission;
 
 use std::net::{IpAddr, Ipv4Addr};
@@ -149,8 +158,9 @@ impl Module for ComputeModule {
         .always_on()
         .settings::<Settings>()
         .settings::<auto_update::Settings>()
-        .state(state::schema())
+        .state(hold::with_holds(repositories::add_events(state::schema())))
         .declare(stead_module::log_archive::RoutineKinds(&[
+            "database-used",
             "deleted",
             "peers-changed",
             "planned",
@@ -161,13 +171,15 @@ impl Module for ComputeModule {
             "deployed",
             "options-used",
             "removing",
+            "revision-rejected",
+            "source-sealed",
             "stopping",
         ]))
         .routes([api::nodes_route(), assess::risks_route(), launcher::route()])
         .declare(stead_module::accounts::PolicyActions(&[ingress::CLAIM_NAME]))
         .declare(stead_module::loss::Assessor(assess::losses))
         .declare(stead_cli::Commands::new(cli::run));
-        PAGES.into_iter().fold(manifest, Manifest::error_page)
+        PAGES.into_iter().fold(repositories::declare(manifest), Manifest::error_page)
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {

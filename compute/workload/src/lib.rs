@@ -4,9 +4,11 @@
 //! services, and each replica of a service is an *instance* on one node. [`plan`] decides the next [`Change`].
 
 mod build;
+mod bypass;
 mod database;
 mod gang;
 mod inventory;
+mod layers;
 mod lease;
 mod location;
 mod machine;
@@ -14,6 +16,7 @@ mod node;
 mod options;
 mod place;
 mod plan;
+mod rollback;
 mod sharing;
 mod spec;
 mod stored;
@@ -27,9 +30,11 @@ mod volumes;
 mod workload;
 
 pub use build::*;
+pub use bypass::{Bypass, Opening, bypasses_sign_in, sign_in_bypasses};
 pub use database::*;
 pub use gang::*;
 pub use inventory::*;
+pub use layers::{WritableLayer, record_layers};
 pub use lease::*;
 pub use location::{Location, check_routes, fold_path, fuzz_path};
 pub use machine::*;

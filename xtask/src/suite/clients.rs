@@ -43,6 +43,7 @@ pub(super) fn command(program: &Path, binary: &Path, files: &Path) -> Command {
         .env("STEAD_PYTORCH", paths::target().join(tools::PYTORCH))
         .env("STEAD_LANGUAGE_MODELS", paths::target().join(tools::LANGUAGE_MODELS))
         .env("STEAD_GUEST_KERNELS", paths::target().join(tools::GUEST_KERNELS))
+        .env("STEAD_DOCKER", paths::target().join(tools::DOCKER))
         .env("STEAD_N8N", paths::target().join(tools::N8N))
         .env("STEAD_NETBOX", paths::target().join(tools::NETBOX))
         // For other hosts; some clients refuse to start with it.

@@ -249,6 +249,9 @@ fn run(session: &Session) -> Outcome {
         need(&super::tools::GUEST.map(|(program, _)| program))?;
         need(&[super::tools::USB_KERNEL.0])?;
     }
+    if subject == "apps_import_records" {
+        super::tools::docker()?;
+    }
     if subject == "apps_kernels" {
         need(&["fio"])?;
         super::tools::guest_kernels()?;

@@ -18,11 +18,11 @@ pub fn lock(name: &str) -> Outcome<File> {
 
 /// Installs the tools ahead of time, during the build. Each step still checks for the ones it needs.
 pub fn install_all() -> Outcome {
-    // Ceph, Gitea and llama.cpp are large, and no default step needs them.
+    // Ceph, Gitea, llama.cpp and Meilisearch are large, and no default step needs them.
     let names = PACKAGES.iter().map(|(program, _)| *program);
     optional(programs(&Vec::from_iter(names.filter(|name| !name.starts_with("ceph")))))?;
     let names = CONDA.iter().map(|(program, _)| *program);
-    let names = names.filter(|name| !["gitea", "llama-server"].contains(name));
+    let names = names.filter(|name| !["gitea", "llama-server", "meilisearch"].contains(name));
     optional(programs(&Vec::from_iter(names)))?;
     optional(clients::python())?;
     optional(console::scripts())?;
@@ -126,6 +126,43 @@ pub fn guest_kernels() -> Outcome {
     let _held = lock(GUEST_KERNELS)?;
     command.arg("-B").arg(paths::root().join("tests/cluster/guest_kernels.py"));
     process::output(command.env("STEAD_GUEST_KERNELS", paths::target().join(GUEST_KERNELS))).map(drop)
+}
+
+/// The directory below the target directory that [`docker`] unpacks into.
+pub const DOCKER: &str = "docker";
+
+/// Unpacks Debian's Docker. Installing it would enable its service, which changes the machine's firewall.
+pub fn docker() -> Outcome {
+    programs(&["docker-compose", "iptables", "runc", "/usr/share/doc/libdevmapper1.02.1/copyright"])?;
+    let _held = lock("apt")?;
+    let prefix = paths::target().join(DOCKER);
+    if prefix.join("usr/sbin/dockerd").is_file() {
+        return Ok(());
+    }
+    if !process::installed("apt-get") {
+        return Err(prerequisites::missing("needs Debian's package docker.io"));
+    }
+
+    println!("{:<NAMES$} unpacking docker.io", "");
+    let downloads = paths::target().join("docker-packages");
+    std::fs::create_dir_all(&downloads)?;
+    let download = |package: &str| {
+        process::output(Command::new("apt-get").args(["download", package]).current_dir(&downloads))
+    };
+    download("containerd")?;
+    // Debian 13 has moved the client to a package of its own.
+    if let Err(error) = download("docker-cli") {
+        println!("using the client in docker.io: {error}");
+    }
+    download("docker.io")?;
+
+    // The daemon comes last, so that an interrupted run is repeated.
+    let mut packages = std::fs::read_dir(&downloads)?.collect::<Result<Vec<_>, _>>()?;
+    packages.sort_by_key(std::fs::DirEntry::file_name);
+    for package in packages {
+        process::output(Command::new("dpkg-deb").arg("--extract").arg(package.path()).arg(&prefix))?;
+    }
+    Ok(std::fs::remove_dir_all(&downloads)?)
 }
 
 /// Programs, and Debian's packages that bring them.
@@ -246,7 +283,8 @@ pub const APPLIANCE: [(&str, &str); 8] = [
 const MIRROR: [(&str, &str); 2] = [("createrepo_c", "createrepo-c"), ("mosquitto_pub", "mosquitto-clients")];
 
 /// Installed only for the compute steps that need them.
-const COMPUTE: [(&str, &str); 11] = [
+const COMPUTE: [(&str, &str); 12] = [
+    ("/usr/share/doc/libdevmapper1.02.1/copyright", "libdevmapper1.02.1"),
     ("as", "binutils"),
     ("buildah", "buildah"),
     ("efibootmgr", "efibootmgr"),
@@ -380,6 +418,7 @@ const CONDA: &[(&str, &str)] = &[
     ("gitea", "gitea=1.25.5"),
     ("ipfs", "kubo=0.40"),
     ("llama-server", "llama.cpp=9222"),
+    ("meilisearch", "meilisearch=1.5.1"),
     ("valkey-server", "valkey-server=9.1.0"),
 ];
 

@@ -39,12 +39,14 @@ pub struct Change {
     pub current: Option<Value>,
     /// The normalized definition.
     pub wanted: Value,
+    /// Whether the user accepts that data loses its mount.
+    pub allow_unmounted: bool,
 }
 
 impl Change {
     /// A change from `current` to `wanted`.
     pub fn new(name: &str, current: Option<Value>, wanted: Value) -> Self {
-        Self { name: name.to_owned(), current, wanted }
+        Self { name: name.to_owned(), current, wanted, allow_unmounted: false }
     }
 
     /// Whether it creates the resource.
