@@ -14,26 +14,26 @@ use stead_module::Failure;
 use stead_module::auth::Caller;
 use stead_module::state::{EventKind, Position, Schema, StateError, Table, Transaction, Writer, feature};
 use stead_volumes::Volumes;
-use stead_workload::{DataSnapshot, Deployment, Kind, Revision, Workload};
+use stead_workload::{DataSnapshot, Deployment, Kind, Revision, Workload, database_app, database_of};
 
 /// By [`key`]. A row goes to the trash with its app.
 pub const HOLDS: Table<Hold> = Table::new("holds");
 
 /// The state of an app's hold.
-#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Hold {
     /// The latest deployment asks for a hold whenever the app starts with empty data.
     pub requested: bool,
     /// While the app is held, the position at which the hold began. It also identifies the hold.
     pub since: Option<Position>,
-    /// The newest revision at the last release. The snapshots of earlier ones may precede the app's setup.
-    released_in: u32,
+    /// The names of the app's snapshots at the last release. They may precede its setup.
+    early_snapshots: BTreeSet<String>,
 }
 
 stead_module::events! {
     "hold-configured" HoldConfigured { key: String, requested: bool }
     "held" Held { key: String }
-    "released" Released { key: String, revision: u32 }
+    "released" Released { key: String, snapshots: BTreeSet<String> }
 }
 
 fn update(tables: &mut Writer<'_, '_>, key: &str, change: impl FnOnce(&mut Hold)) -> Result<(), StateError> {
@@ -51,7 +51,7 @@ pub fn with_holds(schema: Schema) -> Schema {
         .on::<Released>(|tables, event| {
             update(tables, &event.data.key, |hold| {
                 hold.since = None;
-                hold.released_in = event.data.revision;
+                hold.early_snapshots = event.data.snapshots;
             })
         })
 }
@@ -62,11 +62,19 @@ pub struct HoldRequest {
     /// An app from a backup has its data, so it is held only if it was held then.
     was_held: Option<bool>,
     holdable: Result<(), String>,
+    /// The servers of its managed databases.
+    databases: BTreeSet<String>,
 }
 
 impl HoldRequest {
     pub fn new(deployment: &Deployment, was_held: Option<bool>) -> Self {
-        Self { requested: deployment.hold, was_held, holdable: deployment.check_holdable() }
+        let databases = deployment.options().filter_map(|(_, options)| options.postgres.as_deref());
+        Self {
+            requested: deployment.hold,
+            was_held,
+            holdable: deployment.check_holdable(),
+            databases: databases.map(database_app).collect(),
+        }
     }
 }
 
@@ -82,17 +90,26 @@ fn starts_over(old: &BTreeSet<String>, new: &BTreeSet<String>, existing: &BTreeS
 
 impl Snapshot {
     pub(crate) fn hold_of(&self, workload: &Workload) -> Hold {
-        self.holds.get(&workload.id).copied().unwrap_or_default()
+        self.holds.get(&workload.id).cloned().unwrap_or_default()
     }
 
     /// The id of the app's hold, while it is held.
     pub fn hold_id(&self, workload: &Workload) -> Option<Position> {
-        self.hold_of(workload).since
+        self.holds.get(&workload.id)?.since
     }
 
     /// Whether only administrators may reach the app.
     pub fn is_held(&self, workload: &Workload) -> bool {
         self.hold_id(workload).is_some()
+    }
+
+    /// Whether an update gives an app a managed database that it has never used, in place of another or of a volume.
+    fn changes_database(&self, app: &Workload, wanted: &BTreeSet<String>, drops_volume: bool) -> bool {
+        let networks = self.networks.get(&app.id).into_iter().flat_map(|all| all.values().flatten());
+        let old = BTreeSet::from_iter(networks.filter(|name| database_of(name).is_some()).cloned());
+        let is_new = |server: &String| !self.data_of(Kind::App, server).client_apps.contains(&app.name);
+
+        (drops_volume || !old.is_subset(wanted)) && wanted.difference(&old).any(is_new)
     }
 
     /// Holds an app again if a rollback restores data from before its release.
@@ -103,7 +120,7 @@ impl Snapshot {
         transaction: &mut Transaction,
     ) -> Result<(), Failure> {
         let hold = self.hold_of(app);
-        if hold.since.is_none() && restored.revision < hold.released_in {
+        if hold.since.is_none() && hold.early_snapshots.contains(&restored.name) {
             transaction.append(SUBJECT, &Held { key: key(app.kind, &app.name) })?;
         }
         Ok(())
@@ -126,11 +143,14 @@ impl Scheduler {
 
         let app = snapshot.find(kind, name).ok();
         let hold = app.map(|app| snapshot.hold_of(app)).unwrap_or_default();
-        let begins = match app.and_then(Workload::current) {
+        let begins = match app.zip(app.and_then(Workload::current)) {
             None => request.was_held.unwrap_or(request.requested),
-            Some(current) if request.requested && hold.since.is_none() => {
+            Some((app, current)) if request.requested && hold.since.is_none() => {
                 let existing = self.host.require::<Volumes>()?.names_with_prefix("")?;
-                starts_over(&volumes(current), &volumes(revision), &existing)
+                let old = volumes(current);
+                let new = volumes(revision);
+                starts_over(&old, &new, &existing)
+                    || snapshot.changes_database(app, &request.databases, !old.is_subset(&new))
             }
             Some(_) => false,
         };
@@ -160,9 +180,10 @@ impl Scheduler {
             return Ok(());
         }
 
-        self.change(caller, Kind::App, name, |_, app, transaction| {
-            let revision = app.revisions.last().map_or(0, |newest| newest.number);
-            Ok(transaction.append(SUBJECT, &Released { key: key(Kind::App, name), revision })?)
+        self.change(caller, Kind::App, name, |state, _, transaction| {
+            let snapshots =
+                state.data_of(Kind::App, name).snapshots.into_iter().map(|one| one.name).collect();
+            Ok(transaction.append(SUBJECT, &Released { key: key(Kind::App, name), snapshots })?)
         })
         .await
     }
