@@ -68,7 +68,7 @@ pub struct Inputs<'a> {
 /// A translated template.
 #[derive(Debug)]
 pub struct Loaded {
-    /// The app, which is held until it is released.
+    /// The app, which is held until it is released, unless its privileges say otherwise.
     pub application: Application,
     /// Its web addresses, with the main one first.
     pub urls: Vec<String>,
@@ -231,8 +231,10 @@ impl Template {
         for one in deployment.services.values_mut().filter(|_| self.is_amd64_only) {
             one.service.needs.architectures = ["amd64".to_owned()].into();
         }
-        // The format does not say whether the first visitor becomes the administrator.
-        deployment.hold = true;
+        // The format does not say whether the first visitor becomes the administrator. A hold cannot cover the node's
+        // network, so an agent that needs it and has no web address runs without one. Its privileges say so.
+        let uses_node_network = deployment.services.values().any(|one| one.task.host_network);
+        deployment.hold = !(uses_node_network && urls.is_empty());
         deployment.normalize()?;
 
         let privileges = services::privileges(deployment);

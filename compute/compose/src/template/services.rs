@@ -194,7 +194,7 @@ pub fn privileges(deployment: &Deployment) -> Vec<String> {
         let task = &one.task;
         let mut own = Vec::new();
         own.extend(task.privileged.then(|| "privileged".to_owned()));
-        own.extend(task.host_network.then(|| "the node's network".to_owned()));
+        own.extend(task.host_network.then(|| "the node's network, so the app cannot be held".to_owned()));
         own.extend(task.cap_add.iter().map(|capability| format!("capability {capability}")));
         own.extend(
             task.devices.values().chain(&task.options.cdi_devices).map(|device| format!("device {device}")),

@@ -220,6 +220,17 @@ fn privileges_are_reported() {
 }
 
 #[test]
+fn only_an_app_without_a_web_address_can_use_the_nodes_network() {
+    let agent = load(&service("network_mode: host"), &[]);
+    assert!(!agent.application.deployment.hold);
+    assert_eq!(agent.privileges, ["service web: the node's network, so the app cannot be held"]);
+
+    assert!(
+        parse(&service("network_mode: host, environment: [SERVICE_URL_WEB]")).unwrap_err().contains("held")
+    );
+}
+
+#[test]
 fn a_template_reaches_nothing_of_the_cluster() {
     let cases = [
         ("volumes: ['/var/run/docker.sock:/s']", "", "Docker socket"),
