@@ -129,6 +129,8 @@ Page = namedtuple("Page", "status url text")
 class Browser:
     """Verifies certificates, keeps each host's cookies, and follows redirects."""
 
+    timeout = 60
+
     def __init__(self, ca):
         self.context, self.cookies = ssl.create_default_context(cadata=ca), {}
 
@@ -138,7 +140,7 @@ class Browser:
         sent = {name.replace("_", "-"): value for name, value in headers.items()}
         if cookies:
             sent["cookie"] = "; ".join(f"{name}={value}" for name, value in cookies.items())
-        with contextlib.closing(http.client.HTTPSConnection(address.netloc, timeout=60, context=self.context)) as connection:
+        with contextlib.closing(http.client.HTTPSConnection(address.netloc, timeout=self.timeout, context=self.context)) as connection:
             connection.request("GET" if body is None else "POST", url.split(address.netloc, 1)[1], body, sent)
             response = connection.getresponse()
             text = response.read().decode()

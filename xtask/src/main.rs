@@ -102,6 +102,8 @@ Benchmarks (complete runs update docs/internals/benchmarks.md):
       the registry, container starts, the ingress and functions; needs root
   bench apps [--smoke]
       app installs, failover, and pgbench on an app volume; needs root
+  bench templates CATALOGUE [--smoke]
+      dry runs of a catalogue of app templates (path or URL); needs root
   bench postgres [--smoke]
       managed PostgreSQL against a synchronous standby, and branches; needs root
   bench models [--smoke]

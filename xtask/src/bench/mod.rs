@@ -36,6 +36,7 @@ mod storage;
 mod streams;
 mod summary;
 mod table;
+mod templates;
 mod transport;
 mod versus;
 mod work;
@@ -45,7 +46,7 @@ use crate::{Outcome, paths, process};
 
 type Benchmark = fn(Args) -> Outcome;
 
-const BENCHMARKS: [(&str, Benchmark); 32] = [
+const BENCHMARKS: [(&str, Benchmark); 33] = [
     ("s3", s3::run),
     ("database", database::run),
     ("streams", streams::run),
@@ -71,6 +72,7 @@ const BENCHMARKS: [(&str, Benchmark); 32] = [
     ("search", search::run),
     ("compute", compute::run),
     ("apps", compute::run_apps),
+    ("templates", templates::run),
     ("postgres", compute::run_postgres),
     ("models", compute::run_models),
     ("mirror", mirror::run),
