@@ -13,6 +13,7 @@ mod repo;
 mod review;
 mod rollback;
 mod source;
+mod upgraded;
 
 pub use catalogue::follow_revisions;
 pub use catalogue::routes;

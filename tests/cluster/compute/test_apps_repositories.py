@@ -257,3 +257,11 @@ def test_the_console_adds_a_repository_and_installs_from_it(node, server):
     run_flow("app-repositories", 300, origin=origin, password=PASSWORD, url=f"{server.url}/web.json")
 
     assert {"KEY": "first", "TITLE": "Edited"}.items() <= variables(node, "gateway").items()
+
+
+def test_every_member_serves_the_catalogue_without_its_server(cluster):
+    first, second = cluster.of(2).nodes
+    with catalogue_server({"/apps.json": TEMPLATES}) as server:
+        first.run("app", "repo", "add", f"{server.url}/apps.json")
+
+    assert second.json("app", "catalogue", "apps/notes")["images"] == ["stand-in:1"]

@@ -40,7 +40,7 @@ await flow('apps', async (open) => {
   await link('Edit').click();
   await admin.getByLabel('Compose file').fill(compose.replace('./data', './renamed'));
   await assert.rejects(submitApp(admin, 'hello', 'Update'), /would lose its mount/);
-  await admin.getByText('stops using volume hello.dir.data').waitFor();
+  await admin.getByText('stops using volume hello.dir.data').first().waitFor();
   await admin.getByLabel('Continue without the data').check();
   await inspect(admin, 'apps-unmounted');
   await submitApp(admin, 'hello', 'Update');

@@ -47,7 +47,8 @@ await flow('machines', async (open) => {
   await press('Clone first');
   await submit('Clone', { 'New volume': 'copy' });
   await press('Delete notes');
-  await submit('Delete', { 'Also delete its 1 snapshot': true });
+  // The rollback has saved the state that it replaced.
+  await submit('Delete', { 'Also delete its 2 snapshots': true });
 
   await navigate(page, 'Virtual machines');
   await page.getByRole('link', { name: 'tiny' }).click();
