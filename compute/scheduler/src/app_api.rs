@@ -30,9 +30,6 @@ use stead_workload::{Deployment, Kind};
 
 #[derive(Deserialize, JsonSchema)]
 struct UpdateQuery {
-    /// Keep the deployed images. Otherwise, the update fails unless each registry answers.
-    #[serde(default)]
-    no_pull: bool,
     /// Continue even if data would lose its mount.
     #[serde(default)]
     allow_unmounted: bool,
@@ -77,7 +74,7 @@ pub struct AppStats {
 }
 
 #[rustfmt::skip]
-pub(crate) fn routes() -> [Endpoint<Scope>; 15] {
+pub(crate) fn routes() -> [Endpoint<Scope>; 16] {
     let tag = "apps";
     [
         post("/api/v1/apps/{name}/rollback", tag, "Rolls out an earlier revision", rollback::start).query::<RollbackQuery>().json::<WorkloadInfo>(),
@@ -99,6 +96,8 @@ pub(crate) fn routes() -> [Endpoint<Scope>; 15] {
         post("/api/v1/apps/{name}/operations", tag, "Starts a one-off command or a copy, and returns the session", operate).takes::<OperationRequest>().json::<String>(),
         get("/api/v1/apps/{name}/stats", tag, "Measures the instances", stats).json::<AppStats>(),
         get("/api/v1/apps/{name}/images", tag, "Compares the deployed images with their tags", images).json::<Vec<ImageStatus>>(),
+        post("/api/v1/apps/{name}/redeploy", tag, "Deploys the current secrets with the same images", redeploy)
+            .query::<UpdateQuery>().json::<WorkloadInfo>(),
         post("/api/v1/apps/{name}/update", tag, "Deploys the current images and secrets", update)
             .query::<UpdateQuery>().json::<WorkloadInfo>(),
     ]
@@ -212,6 +211,18 @@ async fn update(
     Query(query): Query<UpdateQuery>,
 ) -> Reply<WorkloadInfo> {
     let scheduler = scope.scheduler()?;
-    scheduler.refresh(&caller, &name, query.allow_unmounted, query.no_pull).await.map_err(refusal)?;
+    scheduler.refresh(&caller, &name, query.allow_unmounted, false).await.map_err(refusal)?;
+    scheduler.info(Kind::App, &name).await
+}
+
+/// This is not an option of [`update`], because a node that ignored the option would pull new images.
+async fn redeploy(
+    State(scope): State<Scope>,
+    Extension(caller): Extension<Caller>,
+    Path(name): Name,
+    Query(query): Query<UpdateQuery>,
+) -> Reply<WorkloadInfo> {
+    let scheduler = scope.scheduler()?;
+    scheduler.refresh(&caller, &name, query.allow_unmounted, true).await.map_err(refusal)?;
     scheduler.info(Kind::App, &name).await
 }

@@ -2,7 +2,7 @@
 
 use crate::hold::HOLDS;
 use crate::service::SEAL;
-use crate::state::{PAYLOADS, Payload, SUBJECT, Trashed, WORKLOADS, key};
+use crate::state::{PAYLOADS, Payload, SUBJECT, Trashed, WORKLOADS, key, payload_key};
 use crate::submit::{DEFAULT_TIMEOUT_SECS, Extras, admit};
 use crate::{NO_NODE, Scheduler, Submission};
 use futures::future::BoxFuture;
@@ -112,8 +112,7 @@ pub fn deployed(view: &View, workload: &Workload) -> Result<(Revision, Payload, 
     let unreadable =
         || ApiError::internal(format!("cannot read the tasks of {} {}", workload.kind, workload.name));
     let revision = workload.current().ok_or_else(unreadable)?.clone();
-    let payload =
-        view.row(&PAYLOADS, &format!("{}@{}", key(workload.kind, &workload.name), revision.number))?;
+    let payload = view.row(&PAYLOADS, &payload_key(&key(workload.kind, &workload.name), revision.number))?;
     let text = view.unseal(SEAL, &String::from_utf8_lossy(&view.read_blob(payload.tasks)?))?;
     let tasks = serde_json::from_str(&text).ok();
     let deployment = tasks.and_then(|tasks| crate::state::deployment(&revision, tasks));

@@ -20,7 +20,7 @@ record! {
 
     /// Data that a service no longer finds at its path.
     pub struct Unmounted {
-        /// `volume NAME`, `bucket NAME` or `host path PATH`, with any subpath, or `writable layer`.
+        /// `volume NAME`, `bucket NAME` or `host path PATH`, with any subpath; `database NAME`; or `writable layer`.
         source: String,
         /// A sentence that also names the service, the path and any replacement.
         message: String,
@@ -127,6 +127,21 @@ fn locate(mounts: &BTreeMap<&Path, PathBuf>, path: &Path) -> Option<PathBuf> {
     Some(source.iter().chain(path.strip_prefix(target).ok()?).collect())
 }
 
+/// The managed database that a service of `old` would no longer reach in `new`.
+fn disconnected(service: &str, old: &Deployment, new: &Deployment) -> Option<Unmounted> {
+    let database = old.services.get(service)?.task.options.postgres.as_ref()?;
+    let is_client = |one: &crate::Definition| one.task.options.postgres.as_ref() == Some(database);
+
+    // The database of a removed service may pass to its new name, or stay with another client.
+    let is_kept = match new.services.get(service) {
+        Some(same) => is_client(same),
+        None => new.services.values().any(is_client),
+    };
+    let source = format!("database {database}");
+    let message = format!("service {service} stops using {source}");
+    (!is_kept).then_some(Unmounted { source, message })
+}
+
 /// The data that the services of `old` would no longer find in `new`. Both must have their images' volumes.
 pub fn unmounted(app: &str, old: &Deployment, new: &Deployment) -> Vec<Unmounted> {
     let copies = format!("volume {}", VolumeOrigin::Copy.prefix(app));
@@ -134,6 +149,8 @@ pub fn unmounted(app: &str, old: &Deployment, new: &Deployment) -> Vec<Unmounted
         |source: &PathBuf| !source.starts_with("tmpfs") && !source.to_string_lossy().starts_with(&copies);
     let mut found = Vec::new();
     for service in old.services.keys() {
+        found.extend(disconnected(service, old, new));
+
         let before = mounts(old, service);
         let after = mounts(new, service);
         // The new targets matter too, because a mount hides the data below it.
@@ -178,6 +195,27 @@ mod tests {
             });
         }
         deployment
+    }
+
+    #[test]
+    fn a_service_must_keep_its_managed_database() {
+        let client = |service: &str, database: Option<&str>| {
+            let mut deployment = Deployment::default();
+            let definition = deployment.services.entry(service.into()).or_default();
+            definition.task.options.postgres = database.map(str::to_owned);
+            deployment
+        };
+
+        for (service, database, expected) in [
+            ("web", Some("shop"), ""),
+            ("renamed", Some("shop"), ""),
+            ("web", Some("shop2"), "database shop"),
+            ("web", None, "database shop"),
+            ("renamed", None, "database shop"),
+        ] {
+            let found = unmounted("app", &client("web", Some("shop")), &client(service, database));
+            assert_eq!(String::from_iter(found.into_iter().map(|one| one.source)), expected);
+        }
     }
 
     #[test]

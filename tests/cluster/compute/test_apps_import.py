@@ -84,7 +84,7 @@ def test_every_kind_of_mount_is_copied_and_survives_updates(node, host):
     device = {"driver_opts": {"type": "none", "o": "bind", "device": "/tank/device"}}
     declared = {"data": {}, "renamed": {"name": "other-name"}, "shared": {"external": True}, "device": device}
     file = host.compose("kinds", {"web": {"image": "declares:1", "volumes": mounts}}, volumes=declared)
-    host.container("kinds", "web", sources)
+    host.container("kinds", "web", sources, {"Image": "declares:1"})
     before = listing(host)
 
     existing = volumes(node)
@@ -221,7 +221,7 @@ def test_postgresql_keeps_its_rows_in_an_anonymous_volume_inside_a_named_one(nod
     command = [f"{POSTGRES}/bin/postgres", "-D", "/db/data", "-k", "/tmp"]
     Registry(node).push("postgres:15", [busybox(), postgres()], Cmd=command, User="70:70", Volumes={"/db/data": {}})
     host.compose("shop", {"db": {"image": "postgres:15", "volumes": ["db:/db"]}}, volumes={"db": {}})
-    host.container("shop", "db", {"/db": "shop_db", "/db/data": name})
+    host.container("shop", "db", {"/db": "shop_db", "/db/data": name}, {"Image": "postgres:15"})
     before = listing(host)
     assert "add /db/data to `volumes`" in run_import(node, host, "shop").stderr
     stead(node, "app", "update", "shop")

@@ -90,6 +90,21 @@ def test_each_replica_keeps_its_files_until_it_is_replaced(node, tmp_path):
     assert notes() == ["", ""]
 
 
+def test_a_container_of_an_earlier_release_keeps_its_layer(node, tmp_path):
+    up(node, tmp_path, "old", {"web": WEB})
+    shell(node, "old", "web", "echo -n old > /old")
+    node.stop()
+    # Such a container differs only in that it has not claimed its layer.
+    (path,) = Path(node.data).glob("compute/containers/*/rootfs/old")
+    claim = path.parents[1] / "layer-name"
+    claim.unlink()
+
+    node.start()
+    wait_for(claim.is_symlink)
+    stead(node, "app", "restart", "old")
+    assert read(node, "old", "web", "/old") == "old"
+
+
 def test_a_file_system_that_is_still_in_use_is_not_mounted_twice(node, tmp_path):
     up(node, tmp_path, "busy", {"web": WEB})
     shell(node, "busy", "web", "echo -n busy > /busy")

@@ -100,7 +100,7 @@ def test_a_rollback_names_the_data_that_loses_its_mount(node, tmp_path):
         install(node, mounting(tmp_path / "back", volume), "--yes")
     planned = node.json("app", "rollback", "back", "--dry-run")
     assert [one["source"] for one in planned["unmounted"]] == ["volume back.second"]
-    assert node.json("app", "rollback", "back", "--with-data", "--dry-run") == planned
+    assert node.json("app", "rollback", "back", "--with-data", "--dry-run")["unmounted"] == planned["unmounted"]
     assert node.json("app", "rollback", "back", "--to", "2", "--dry-run")["unmounted"] == []
     code, shown = answer(node, "n", "app", "rollback", "back")
     assert code and "stops using volume back.second" in shown

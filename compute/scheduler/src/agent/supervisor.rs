@@ -166,7 +166,11 @@ impl Supervisor {
                     task.stop_signal = task
                         .stop_signal
                         .or(Some(image.stop_signal.clone()).filter(|signal| !signal.is_empty()));
-                    task.hostname.get_or_insert_with(|| host_name(&instance));
+                    // A service that joins another's network gets that service's name when it starts.
+                    if workload.service_of(&instance).is_none_or(|service| service.network_owner().is_none())
+                    {
+                        task.hostname.get_or_insert_with(|| host_name(&instance));
+                    }
                     if task.options.gang.is_some() {
                         self.configure_gang(&workload, &instance, &mut task);
                     }
