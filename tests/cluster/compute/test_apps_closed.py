@@ -47,6 +47,7 @@ def guest_of(lab, node):
     ip("link", "add", "eth1", "netns", str(node.host.holder.pid), "type", "veth", "peer", "name", "eth1", "netns", str(guest.holder.pid))
     ip("route", "replace", f"{SECOND}.0/24", "via", FIRST)
     run(node.host, f"echo 0 > /proc/sys/net/ipv4/ip_forward; ip address add {SECOND}.1/24 dev eth1; ip link set eth1 up")
+    run(node.host, f"ip route add default via {CLIENT}")
     run(guest, f"ip link set eth0 down; ip address add {SECOND}.2/24 dev eth1; ip link set eth1 up; ip route add default via {SECOND}.1")
     return guest
 
@@ -138,7 +139,7 @@ def test_a_service_follows_the_resolver_of_its_sidecar(hosts, tmp_path, settings
         assert [address(node, "media", "client", name) for name in ("tracker.test", "added")] == ["192.0.2.7", "192.0.2.8"]
 
     stead(node, "app", "down", "media")
-    assert str(node.data) + "/compute/containers" not in Path("/proc/self/mounts").read_text()
+    assert f"{node.data}/compute/containers" not in Path("/proc/self/mounts").read_text()
 
 
 def test_a_foreign_host_name_needs_a_grant_on_every_way_in(hosts, tmp_path):

@@ -135,6 +135,10 @@ impl Agent {
         }
 
         if let Some(owner) = joined {
+            // With its own `hosts`, it lacks the entries of an owner that does not use the node's DNS server.
+            if !task.extra_hosts.is_empty() && !options.dns.is_empty() {
+                self.add_service_hosts(&assignment.workload, task);
+            }
             sidecar::share_names(task, &owner)?;
         }
         Ok((namespace, resolver))
