@@ -313,7 +313,8 @@ async fn update(
         true => Comparison::default(),
         false => review::compare(remote, name, &Deployment::default()).await,
     };
-    let mut url = remote.url(name).segment("update").maybe("no_pull", no_pull.then_some("true"));
+    super::upgraded::require_upgraded(&remote.client, name).await?;
+    let mut url = remote.url(name).segment(if no_pull { "redeploy" } else { "update" });
 
     // No consent helps if a registry is down, so the node names the cause of an incomplete comparison.
     if yes || comparison.unchecked.is_empty() {

@@ -14,10 +14,10 @@ use stead_workload::{Task, settings};
 
 const DIFFERS: &str = "comes from the container; put its value in the files before the next `app install`";
 /// The keys that an import takes from the containers.
-const RECORDED_KEYS: &str = "cap_add cap_drop command cpus cpuset devices dns dns_search entrypoint environment \
-    extra_hosts gpus group_add healthcheck hostname init mem_limit mem_reservation network_mode networks pids_limit \
-    ports privileged read_only restart scale security_opt shm_size stop_grace_period stop_signal sysctls tmpfs \
-    ulimits user volumes working_dir";
+const RECORDED_KEYS: &str = "cap_add cap_drop command cpus cpuset devices dns dns_search entrypoint \
+    environment extra_hosts gpus group_add healthcheck hostname image init mem_limit mem_reservation \
+    network_mode networks pids_limit ports privileged read_only restart scale security_opt shm_size \
+    stop_grace_period stop_signal sysctls tmpfs ulimits user volumes working_dir";
 /// Other spellings of recorded keys, which would take precedence over them.
 const SYNONYMS: [(&str, &str); 7] = [
     ("cpus", "/deploy/resources/limits/cpus"),
@@ -214,7 +214,7 @@ impl Project<'_> {
                 );
                 continue;
             };
-            if overrides.no_pin {
+            if overrides.no_pin || overrides.uses_files(service, "image") {
                 continue;
             }
 
