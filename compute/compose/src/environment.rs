@@ -150,6 +150,12 @@ pub fn parse_file(
 pub fn parse_raw_file(text: &str, outer: &BTreeMap<String, String>) -> Result<BTreeMap<String, String>> {
     let mut variables = BTreeMap::new();
     for (index, line) in stead_text::strip_bom(text).lines().map(str::trim_start).enumerate() {
+        if line.contains('\r') {
+            return Err(format!(
+                "line {}: found a lone carriage return; end lines with LF or CRLF",
+                index + 1
+            ));
+        }
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
