@@ -254,7 +254,12 @@ impl Scheduler {
             }
         };
         let endpoints = |service: &stead_workload::Service| {
-            let ports = service.ports.iter().map(|port| format!("{}/{}", port.published, port.protocol));
+            let ports = service.ports.iter().map(|port| {
+                // Other machines cannot reach such a port, which its owner must be able to see.
+                let loopback = port.address.filter(|address| address.is_loopback());
+                let prefix = loopback.map(|address| format!("{address}:")).unwrap_or_default();
+                format!("{prefix}{}/{}", port.published, port.protocol)
+            });
             service.routes.iter().map(|route| route.location.to_string()).chain(ports).collect::<Vec<_>>()
         };
         let revision = |one: &stead_workload::Revision| RevisionInfo {
@@ -332,6 +337,12 @@ async fn show(State(scope): State<Scope>, Path(name): Name) -> Reply<WorkloadDet
     };
     let mut warnings =
         Vec::from_iter(survey.warnings.into_iter().filter(is_relevant).map(|warning| warning.text));
+    for snapshot in data.snapshots.iter().filter(|snapshot| snapshot.is_staggered) {
+        warnings.push(format!(
+            "the volumes in the snapshot of revision {} may be moments apart, because one could not be frozen",
+            snapshot.revision
+        ));
+    }
     if data.update.is_some() && workload.status.phase == Phase::Failed {
         let reason = data.hold_reason(workload).map(|reason| format!(", and {reason}")).unwrap_or_default();
         warnings.push(format!(

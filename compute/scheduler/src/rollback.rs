@@ -98,6 +98,7 @@ impl Scheduler {
             summary: revision.summary.clone(),
             at: revision.at.clone(),
             snapshot: snapshot.as_ref().map(|one| one.name.clone()),
+            snapshot_reason: snapshot.as_ref().map(|one| one.reason().to_owned()),
             requires_sign_in: !revision.sign_in_clients().is_empty(),
             sign_in_problem: bypass.or(missing),
             comparison,

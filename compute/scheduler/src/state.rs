@@ -162,7 +162,7 @@ pub fn stopped_key(revision: u32, service: &str) -> String {
 /// Removes the payloads of all revisions but `kept`.
 fn prune(tables: &mut Writer<'_, '_>, key: &str, kept: &[Revision]) -> Result<(), StateError> {
     for (row, _) in tables.scan(&PAYLOADS, format!("{key}@").as_bytes(), None, usize::MAX)? {
-        if !kept.iter().any(|revision| row == format!("{key}@{}", revision.number).as_bytes()) {
+        if !kept.iter().any(|revision| row == payload_key(key, revision.number).as_bytes()) {
             tables.remove(&PAYLOADS, row)?;
         }
     }
@@ -186,7 +186,7 @@ impl trash::Contents for Trashed {
             .ok_or_else(|| StateError::invalid("the workload does not exist"))?;
         for Revision { number, .. } in &workload.revisions {
             payloads
-                .extend(tables.get(&PAYLOADS, format!("{key}@{number}"))?.map(|payload| (*number, payload)));
+                .extend(tables.get(&PAYLOADS, payload_key(&key, *number))?.map(|payload| (*number, payload)));
         }
         Ok(Self { workload, payloads, hold: tables.get(&HOLDS, &key)? })
     }
@@ -206,7 +206,7 @@ impl trash::Contents for Trashed {
             tables.put(&HOLDS, &key, hold)?;
         }
         for (number, payload) in &self.payloads {
-            tables.put(&PAYLOADS, format!("{key}@{number}"), payload)?;
+            tables.put(&PAYLOADS, payload_key(&key, *number), payload)?;
         }
         tables.put(&WORKLOADS, key, &workload)
     }
@@ -225,7 +225,7 @@ pub fn schema() -> Schema {
                 ..Workload::default()
             });
             workload.deploy(Revision { at: event.at.to_string(), actor: event.actor.0, ..revision });
-            tables.put(&PAYLOADS, format!("{key}@{}", workload.status.current), &payload)?;
+            tables.put(&PAYLOADS, payload_key(&key, workload.status.current), &payload)?;
             prune(tables, &key, &workload.revisions)?;
             let data = tables.get(&APP_DATA, &key)?.unwrap_or_default();
             store(tables, &key, &workload, data)

@@ -1,6 +1,6 @@
 //! The choice of a rollback's target, and the sign-in that the target inherits.
 
-use crate::{Protocol, Revision, Route, Service, Workload};
+use crate::{Protocol, Revision, Route, Service, Workload, bypasses_sign_in};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Workload {
@@ -91,26 +91,23 @@ impl Revision {
         Ok(protected)
     }
 
-    /// Removes the published ports that lead to protected pages, unless this revision publishes them too.
+    /// Removes the published ports that lead to the protected pages of this revision, or of `services` themselves.
     fn close_bypasses(
         &self,
         services: &mut BTreeMap<String, Service>,
         has_sign_in: bool,
     ) -> Result<(), String> {
+        let target = services.clone();
         for (name, service) in services {
-            let own = self.services.get(name).cloned().unwrap_or_default();
-            let routes = own.routes.iter().chain(&service.routes);
-            let guarded =
-                BTreeSet::from_iter(routes.filter(|route| route.sign_in.is_some()).map(|route| route.port));
-
-            let mut added = service.ports.iter().filter(|port| !own.ports.contains(port));
+            let own = self.services.get(name).map(|own| own.ports.as_slice()).unwrap_or_default();
+            let mut added = service.ports.iter().filter(|port| !own.contains(port));
             // Without a protected route, the port is the only way to reach the app.
             if !has_sign_in && let Some(port) = added.find(|port| port.protocol == Protocol::Tcp) {
                 return Err(format!("it publishes port {} without a sign-in", port.published));
             }
 
             service.ports.retain(|port| {
-                own.ports.contains(port) || port.protocol != Protocol::Tcp || !guarded.contains(&port.target)
+                !bypasses_sign_in(&target, name, port) && !bypasses_sign_in(&self.services, name, port)
             });
         }
         Ok(())

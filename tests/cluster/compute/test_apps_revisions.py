@@ -52,7 +52,7 @@ def wait_for_origin(node, app, host):
     wait_for(lambda: clients(node)[f"app.{app}"]["origin"].startswith(f"https://{host}:"))
 
 
-def test_the_form_and_the_client_follow_the_revision(node):
+def test_the_form_and_the_client_follow_the_revision(node, tmp_path):
     paste(node, "notes", "first-hidden", sign_in="on", host="one.test")
     paste(node, "notes", "second", sign_in="on", host="two.test")
     roll_back(node, "notes")
@@ -65,9 +65,15 @@ def test_the_form_and_the_client_follow_the_revision(node):
 
     stead(node, "app", "scale", "notes", "web=2")
     stead(node, "app", "update", "notes")
+    node.run("backup", "create", tmp_path / "backup")
     stead(node, "app", "down", "notes")
+    node.run("trash", "purge", "app/notes", "--yes")
+    node.run("gc", "--grace", "0s")
     assert form(node, "notes") == ("first-hidden", "one.test", "on")
     assert "app.notes.catalogue" not in node.run("secret", "list").stdout
+
+    node.run("backup", "restore", tmp_path / "backup", "--only", "app/notes")
+    assert form(node, "notes") == ("first-hidden", "one.test", "on")
 
     piped(node, policy(("Allow", "apps:*", "*")), "role", "create", "deployer", "-")
     deployer = own_key(node, person(node, "deployer", "--role", "deployer"))

@@ -5,6 +5,7 @@ use super::import::{self, Import, Selection};
 use super::load::{FileOptions, STRICT, check_strict, load, warn};
 use super::review::{self, Consent};
 use super::source;
+use super::upgraded::require_upgraded;
 use clap::Args;
 use http::Method;
 use serde::Serialize;
@@ -195,6 +196,7 @@ async fn put<T: serde::de::DeserializeOwned>(
     application: &Application,
     source: &SourceChange,
 ) -> Result<T, Failure> {
+    require_upgraded(&remote.client, &application.name).await?;
     let body = SubmitBody { deployment: application.deployment.clone(), source: source.clone() };
     client::read(remote.client.send(client::json_request(Method::PUT, url, &body)?).await?).await
 }

@@ -1,8 +1,9 @@
 //! `stead app rollback`.
 
 use super::review::{self, Consent};
+use super::upgraded::require_upgraded;
 use clap::Args;
-use serde_json::json;
+use serde_json::{Value, json};
 use stead_cli::output;
 use stead_module::Failure;
 use stead_scheduler::app_api::RollbackPlan;
@@ -19,6 +20,9 @@ pub struct Rollback {
     /// as a snapshot
     #[arg(long)]
     with_data: bool,
+    /// With --with-data: a snapshot from `stead app show` [default: the one from before the update]
+    #[arg(long, requires = "with_data")]
+    snapshot: Option<String>,
     /// With --with-data: restore or keep its managed databases; required if one has other clients
     #[arg(long, requires = "with_data", value_parser = ["restore", "keep"])]
     databases: Option<String>,
@@ -42,6 +46,7 @@ fn describe(plan: &RollbackPlan) -> String {
         format!("revision {} of {time:.19} ({})", plan.revision, output::escape_line(&plan.summary));
     if let Some(snapshot) = &plan.snapshot {
         text += &format!(", with the data of snapshot {snapshot}");
+        text.extend(plan.snapshot_reason.iter().map(|reason| format!(" ({reason})")));
     }
     if plan.requires_sign_in {
         text += "; it requires a sign-in";
@@ -50,7 +55,15 @@ fn describe(plan: &RollbackPlan) -> String {
 }
 
 impl Rollback {
+    /// The name of the app's newest snapshot.
+    async fn last_snapshot(&self, remote: &Remote<'_>) -> Result<Option<String>, Failure> {
+        let app: Value = remote.client.get(remote.url(&self.name)).await?;
+        let last = app["snapshots"].as_array().and_then(|all| all.last());
+        Ok(last.and_then(|one| one["name"].as_str()).map(str::to_owned))
+    }
+
     pub async fn run(self, remote: &Remote<'_>) -> Result<(), Failure> {
+        require_upgraded(&remote.client, &self.name).await?;
         let url = remote
             .url(&self.name)
             .segment("rollback")
@@ -59,7 +72,8 @@ impl Rollback {
             .maybe("keep_data", self.keep_data.then_some("true"))
             .maybe("ignore_sign_in", self.ignore_sign_in.then_some("true"));
         let to = self.to.map(|number| number.to_string());
-        let plan: RollbackPlan = remote.client.get(url.clone().maybe("to", to.as_deref())).await?;
+        let preview = url.clone().maybe("to", to.as_deref()).maybe("snapshot", self.snapshot.as_deref());
+        let plan: RollbackPlan = remote.client.get(preview).await?;
         let target = describe(&plan);
 
         if self.dry_run {
@@ -82,7 +96,21 @@ impl Rollback {
 
         // The request names the target, so that a concurrent change cannot redirect it.
         let url = url.with("to", &plan.revision.to_string()).maybe("snapshot", plan.snapshot.as_deref());
+        let previous = if self.with_data { self.last_snapshot(remote).await? } else { None };
         let info = remote.client.post(consent.sign(url, &comparison), &json!({})).await?;
-        review::finish(remote, info, false, &comparison).await
+        let result = review::finish(remote, info, false, &comparison).await;
+
+        // The data has also been replaced if the revision then fails to start.
+        if self.with_data
+            && let Ok(Some(saved)) = self.last_snapshot(remote).await
+            && previous.as_ref() != Some(&saved)
+        {
+            let databases = self.databases.map(|choice| format!(" --databases {choice}")).unwrap_or_default();
+            remote.note(format_args!(
+                "to undo the restore, run `stead app rollback {} --with-data --snapshot {saved}{databases}`",
+                self.name
+            ));
+        }
+        result
     }
 }

@@ -17,7 +17,7 @@ pub(crate) struct RollbackQuery {
     /// Also restore the data to its snapshot of that revision.
     #[serde(default)]
     pub with_data: bool,
-    /// With `with_data`: the snapshot. Defaults to the revision's latest.
+    /// With `with_data`: the snapshot. Defaults to the revision's latest from before an update.
     pub snapshot: Option<String>,
     /// With `with_data`: whether managed databases are restored. Required if one has other clients.
     pub databases: Option<DatabaseChoice>,
@@ -55,6 +55,8 @@ pub struct RollbackPlan {
     pub at: String,
     /// The snapshot that it restores.
     pub snapshot: Option<String>,
+    /// Why that snapshot was taken.
+    pub snapshot_reason: Option<String>,
     /// Whether a route requires a sign-in afterwards.
     pub requires_sign_in: bool,
     /// The reason why it needs `ignore_sign_in`.

@@ -27,7 +27,7 @@ pub(super) fn choose<'a>(
 
     let is_wanted = |one: &&DataSnapshot| match (&query.snapshot, query.to) {
         (Some(name), to) => one.name == *name && to.is_none_or(|to| one.revision == to),
-        (None, Some(to)) => one.revision == to,
+        (None, Some(to)) => data.snapshot_of(to) == Some(*one),
         // After a rollback that has kept the data, the snapshot belongs to the current revision.
         (None, None) => {
             !one.superseded && (one.revision == app.status.current || Some(one.revision) == previous)

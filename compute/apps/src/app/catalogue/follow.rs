@@ -91,6 +91,11 @@ pub fn follow_revisions(host: &Host) -> Result<(), Failure> {
     let scheduler = host.require::<Scheduler>()?;
     let own = host.clone();
     host.spawn("app-sign-ins", async move {
+        // The API starts after this module.
+        while own.registry().service::<Box<dyn stead_module::api::InProcessApi>>().is_none() {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+
         loop {
             let mut seen = Vec::new();
             let round = async {

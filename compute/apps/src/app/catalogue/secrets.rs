@@ -49,6 +49,7 @@ pub fn generated(application: &Application) -> BTreeSet<String> {
 
 impl<'a> Secrets<'a> {
     pub async fn read(client: &'a Client, app: &str) -> Result<Self, Failure> {
+        crate::app::upgraded::require_upgraded(client, app).await?;
         let list: Value = client.get(url()).await?;
         let names = list["secrets"].as_array().into_iter().flatten();
         let existing = BTreeSet::from_iter(names.filter_map(|one| one["name"].as_str()).map(str::to_owned));
