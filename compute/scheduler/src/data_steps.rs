@@ -52,10 +52,11 @@ impl Scheduler {
         let mut new = wanted.clone();
         new.name = format!("{ROLLBACK_SNAPSHOT_PREFIX}{}-{}", new.revision, first.revision);
         new.tracks_writers = self.records_clients();
+        new.is_undo = new.tracks_writers && wanted.superseded;
         self.save_passwords(&wanted).await?;
 
         let all = BTreeSet::from_iter(wanted.volumes.iter().chain(wanted.databases.values()).cloned());
-        let _frozen = volumes.freeze_together(&all).await?;
+        let frozen = volumes.freeze_together(&all).await?;
         let synced = volumes.sync_for_snapshots(&all).await?;
         new.volumes.retain(|volume| synced.contains(volume));
         new.databases.retain(|_, volume| synced.contains(volume));
@@ -68,6 +69,7 @@ impl Scheduler {
                 return Ok(());
             }
 
+            new.is_staggered = new.tracks_writers && !frozen.is_intact();
             match Box::pin(self.stage_data_step(&state, name, &new)).await?.commit().await {
                 Err(StateError::Conflict) => {}
                 result => return Ok(result.map(drop)?),

@@ -9,8 +9,10 @@ pub(crate) use recovery::Recovery;
 use crate::{Phase, Service, Workload, sparse_record};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Snapshots that are kept for each app.
+/// Snapshots of updates that are kept for each app.
 const KEPT_SNAPSHOTS: usize = 3;
+/// Snapshots of the data that restores have replaced. They have their own limit, so that they displace no others.
+const KEPT_UNDO_SNAPSHOTS: usize = 2;
 
 sparse_record! {
     /// The stored state of an app's data. It outlives the app.
@@ -62,6 +64,10 @@ sparse_record! {
         databases: BTreeMap<String, String>,
         /// Its update records which services keep running. Only such a snapshot is restored automatically.
         tracks_writers: bool,
+        /// Its volumes could not be frozen together, so those of running services may be moments apart.
+        is_staggered: bool,
+        /// It has the data that a restore replaced, and not that from before an update.
+        is_undo: bool,
     }
 
     /// The progress of a rollout since its snapshot.
@@ -98,6 +104,15 @@ fn has_data(service: &Service) -> bool {
 impl DataSnapshot {
     /// Starts the name of the snapshot in a database's volume, which the database's own updates must not rotate.
     pub const DATABASE_PREFIX: &str = "client-";
+
+    /// Why it was taken, for people.
+    pub fn reason(&self) -> &'static str {
+        match self {
+            Self { is_undo: true, .. } => "replaced by a restore",
+            Self { superseded: true, tracks_writers: false, .. } => "before an update or a restore",
+            _ => "before an update",
+        }
+    }
 
     /// Its name in the volume of a managed database.
     pub fn name_in_database(&self) -> String {
@@ -152,8 +167,28 @@ impl AppData {
     /// The snapshots that remain once `snapshot` is added.
     pub fn snapshots_with(&self, snapshot: &DataSnapshot) -> Vec<DataSnapshot> {
         let others = self.snapshots.iter().filter(|old| old.name != snapshot.name);
-        let all = Vec::from_iter(others.chain([snapshot]).cloned());
-        all[all.len().saturating_sub(KEPT_SNAPSHOTS)..].to_vec()
+        let mut all = Vec::from_iter(others.chain([snapshot]).cloned());
+
+        // The events of earlier releases must keep their fold.
+        if !snapshot.tracks_writers {
+            return all[all.len().saturating_sub(KEPT_SNAPSHOTS)..].to_vec();
+        }
+
+        let limit = if snapshot.is_undo { KEPT_UNDO_SNAPSHOTS } else { KEPT_SNAPSHOTS };
+        let same_kind =
+            Vec::from_iter((0..all.len()).filter(|&index| all[index].is_undo == snapshot.is_undo));
+        if same_kind.len() > limit {
+            // Each failed update adds a snapshot of the same revision, which must not displace that of an earlier one.
+            let is_repeated = |&index: &usize| {
+                !snapshot.is_undo
+                    && same_kind
+                        .iter()
+                        .any(|&later| later > index && all[later].revision == all[index].revision)
+            };
+            let expired = same_kind.iter().copied().find(is_repeated).unwrap_or(same_kind[0]);
+            all.remove(expired);
+        }
+        all
     }
 
     /// Records the snapshot of an update.
@@ -207,8 +242,9 @@ impl AppData {
         *self = Self { homes, ..Self::default() };
     }
 
-    /// The latest snapshot of a revision's data.
+    /// The latest snapshot of a revision's data. One from before an update comes first.
     pub fn snapshot_of(&self, revision: u32) -> Option<&DataSnapshot> {
-        self.snapshots.iter().rfind(|snapshot| snapshot.revision == revision)
+        let own = self.snapshots.iter().filter(|snapshot| snapshot.revision == revision);
+        own.max_by_key(|snapshot| !snapshot.is_undo)
     }
 }

@@ -5,7 +5,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use stead_event::NodeId;
 use stead_module::Failure;
 
@@ -38,6 +38,16 @@ pub struct FrozenGroup {
     token: String,
     /// Each volume, with the node that has attached it.
     members: Vec<(String, NodeId)>,
+    /// The time of the freeze. `None` if a volume could not be frozen.
+    since: Option<Instant>,
+}
+
+impl FrozenGroup {
+    /// Whether all volumes are still frozen, so that their checkpoints show one moment.
+    pub fn is_intact(&self) -> bool {
+        let now = self.volumes.host.context().clock.instant();
+        self.members.is_empty() || self.since.is_some_and(|since| now - since < MAX_FROZEN)
+    }
 }
 
 impl Drop for FrozenGroup {
@@ -90,18 +100,26 @@ impl Volumes {
             members.clear();
         }
         let token = hex::encode(self.host.context().rng.bytes::<8>());
-        let group = FrozenGroup { volumes: self.clone(), token, members };
+        let since = Some(self.host.context().clock.instant());
+        let mut group = FrozenGroup { volumes: self.clone(), token, members, since };
 
         let mut requests = Vec::new();
         for (volume, node) in &group.members {
             let request = VolumeFreeze { volume: volume.clone(), token: group.token.clone() };
             requests.push(async move {
-                if let Err(error) = self.host.request(node, &request, MAX_FROZEN).await {
+                let result = self.host.request(node, &request, MAX_FROZEN).await;
+                if let Err(error) = &result {
                     tracing::warn!(volume, %error, "cannot freeze a volume together with the others of its app");
                 }
+                result.is_ok()
             });
         }
-        join_all(requests).await;
+
+        // A broken file system must not prevent the update that may repair it, so the caller decides.
+        let results = join_all(requests).await;
+        if results.contains(&false) {
+            group.since = None;
+        }
         Ok(group)
     }
 }

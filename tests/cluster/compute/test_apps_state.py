@@ -23,7 +23,7 @@ def node():
 
 
 def deploy(node, directory, app, script=SERVE, check=True, **more):
-    health = {"test": "nc -z 127.0.0.1 80", "interval": "1s"}
+    health = {"test": "wget -qO- 127.0.0.1", "interval": "1s"}
     web = {"image": "pg:15", "command": ["sh", "-c", script], "healthcheck": health, "stop_grace_period": "1s"}
     web |= {"volumes": ["data:/data"], "x-stead": {"postgres": True}} | more
     text = json.dumps({"services": {"web": web}, "volumes": {name: {"x-stead": {"size": "32M"}} for name in ("data", "more")}})

@@ -56,7 +56,7 @@ def test_a_failed_update_that_never_served_restores_the_data(node, tmp_path):
     assert "rolled back to revision 1" in failed.stderr and "volumes return" in failed.stderr
     assert read(node, "/data/schema", "/data/last") == ["1", "unsynced"] and "corrupted" not in stead(node, "app", "logs", "site").stdout
     snapshots = node.json("app", "show", "site")["snapshots"]
-    assert [(one["revision"], one["volumes"]) for one in snapshots] == [(number, ["site.data", "site.rows"]) for number in (1, 2)]
+    assert [(one["revision"], one["volumes"]) for one in snapshots] == [(1, ["site.data", "site.rows"]), (2, ["site.data"])]
 
 
 def test_an_update_that_has_served_waits_for_a_decision(node, tmp_path):
@@ -86,7 +86,24 @@ def test_a_slow_migration_finishes_and_can_be_undone_and_redone(node, tmp_path):
     assert read(node, "/data/schema", "/data/later") == ["2", "later"]
     for version in "345":
         deploy(node, tmp_path, {"web": service(SERVE, environment={"VERSION": version})})
-    assert len(node.json("volume", "snapshot", "list", "site.data")) == 3
+    assert len(node.json("volume", "snapshot", "list", "site.data")) == 5
+
+
+def test_failed_updates_and_restores_keep_the_snapshot_from_before_the_update(node, tmp_path):
+    deploy(node, tmp_path, {"web": service(SERVE)})
+    shell(node, "site", "web", "echo first > /data/file")
+    deploy(node, tmp_path, {"web": service(SERVE, environment={"VERSION": "2"})})
+    shell(node, "site", "web", "echo converted > /data/file")
+    for code in (1, 2):
+        assert "volumes return" in deploy(node, tmp_path, {"web": service(f"exit {code}")}, check=False).stderr
+    stead(node, "app", "rollback", "site")
+
+    assert "(before an update)" in stead(node, "app", "rollback", "site", "--with-data").stderr
+    shell(node, "site", "web", "echo later >> /data/file")
+    restored = stead(node, "app", "rollback", "site", "--to", "1", "--with-data").stderr
+    assert read(node, "/data/file") == ["first"] and "replaced by a restore" in stead(node, "app", "show", "site").stdout
+    stead(node, *restored.split("run `stead ")[-1].split("`")[0].split())
+    assert read(node, "/data/file") == ["first", "later"]
 
 
 def test_the_data_of_an_image_volume_follows_updates(node, tmp_path):

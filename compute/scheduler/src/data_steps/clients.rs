@@ -3,7 +3,7 @@
 //! A client is recorded before it can connect, and the record lasts as long as the database.
 
 use crate::bypass::on_host;
-use crate::state::{DatabaseUsed, PAYLOADS, Payload, SUBJECT, key};
+use crate::state::{DatabaseUsed, PAYLOADS, Payload, SUBJECT, key, payload_key};
 use crate::{Scheduler, Snapshot};
 use std::collections::BTreeSet;
 use stead_module::Failure;
@@ -42,8 +42,8 @@ impl Snapshot {
             let Some(stable) = status.stable.filter(|stable| *stable != status.current) else { continue };
 
             let key = key(Kind::App, &app.name);
-            let stable = tables.get(&PAYLOADS, format!("{key}@{stable}"))?;
-            let current = tables.get(&PAYLOADS, format!("{key}@{}", status.current))?;
+            let stable = tables.get(&PAYLOADS, payload_key(&key, stable))?;
+            let current = tables.get(&PAYLOADS, payload_key(&key, status.current))?;
             if let Some((stable, current)) = stable.zip(current) {
                 derived.push((key, self.data_in_update(&app.name, &stable, &current)));
             }

@@ -5,7 +5,7 @@
 
 use crate::managed::Databases;
 use crate::service::SEAL;
-use crate::state::{Deployed, PAYLOADS, Planned, SUBJECT, key};
+use crate::state::{Deployed, PAYLOADS, Planned, SUBJECT, key, payload_key};
 use crate::submit::revision_of;
 use crate::{NOT_FOUND, Scheduler, Snapshot, invalid};
 use schemars::JsonSchema;
@@ -151,7 +151,7 @@ impl Scheduler {
         let revision = revision_of(&deployment, server.current().map(|old| old.summary.clone()), true);
 
         let key = key(Kind::App, &server.name);
-        let row = format!("{key}@{}", server.status.current);
+        let row = payload_key(&key, server.status.current);
         let payload = self.host.state().read_local(&self.system)?.get(&PAYLOADS, row)?;
         let mut payload =
             payload.ok_or_else(|| Failure::new(NOT_FOUND, "the server's revision no longer exists"))?;

@@ -115,8 +115,14 @@ impl AppData {
         // The new version can have changed its own data, and that of the services which ran beside it.
         let writers = self.writers(workload, update);
         let reached = update.begun.iter().flat_map(|name| workload.possible_servers(name));
-        let at_risk = reached.filter(|name| writers.contains(name) || update.begun.contains(*name));
-        let at_risk = Vec::from_iter(at_risk.flat_map(|name| workload.versions_of(name)));
+        let mut at_risk = Vec::new();
+        for name in reached.filter(|name| writers.contains(name) || update.begun.contains(*name)) {
+            // A volume that only the stopped version mounts is intact.
+            let has_run = |one: &&Service| {
+                writers.contains(name) || old.get(name).is_none_or(|old| old.hash != one.hash)
+            };
+            at_risk.extend(workload.versions_of(name).into_iter().filter(has_run));
+        }
         if at_risk.iter().any(|service| service.pinned) {
             return Recovery::Hold("a host path has no snapshot".into());
         }
