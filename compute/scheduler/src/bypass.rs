@@ -1,12 +1,12 @@
 //! Refuses the settings that bypass a sign-in, and reports those that a stored revision has.
 
-use crate::state::{Networks, PAYLOADS, key};
+use crate::state::{Networks, PAYLOADS, key, payload_key};
 use crate::{FAILED, Scheduler, Snapshot, invalid};
 use std::collections::{BTreeMap, BTreeSet};
 use stead_module::Failure;
 use stead_module::codes::Code;
 use stead_module::health::{self, Check};
-use stead_workload::{Bypass, Deployment, Opening, Revision, Workload, database_of, sign_in_bypasses};
+use stead_workload::{Bypass, Deployment, Opening, Revision, Workload, sign_in_bypasses};
 
 const CHECK: &str = "app-sign-in";
 
@@ -25,7 +25,7 @@ pub fn check(deployment: &Deployment) -> Result<(), Failure> {
 
 /// The services with `network_mode: host`. Tasks are sealed, but these are exposed without a shared network.
 pub(crate) fn on_host(exposed: &BTreeSet<String>, networks: &Networks) -> BTreeSet<String> {
-    let is_shared = |network: &String| !network.starts_with('/') && database_of(network).is_none();
+    let is_shared = |network: &String| !network.starts_with('/');
     let has_shared = |service: &str| networks.get(service).is_some_and(|names| names.iter().any(is_shared));
     exposed.iter().filter(|service| !has_shared(service.as_str())).cloned().collect()
 }
@@ -62,7 +62,7 @@ impl Scheduler {
         workload: &Workload,
         revision: &Revision,
     ) -> Result<(), Failure> {
-        let row = format!("{}@{}", key(workload.kind, &workload.name), revision.number);
+        let row = payload_key(&key(workload.kind, &workload.name), revision.number);
         let payload = self.host.state().read_local(&self.system)?.get(&PAYLOADS, row)?;
         let on_host = payload.map(|payload| on_host(&payload.exposed, &payload.networks)).unwrap_or_default();
 

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_engine::Container;
 use stead_module::net::{ListenOptions, Listener, Peer, serve_raw_tcp};
-use stead_workload::{Instance, Options, Service, Workload, database_of};
+use stead_workload::{Instance, Options, Service, Workload};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -116,12 +116,7 @@ impl Agent {
         let (addresses, topology) = (self.scheduler.addresses, Topology(snapshot));
         // The client's own app comes first, so that another app cannot take over a name such as `db`.
         let find = |wanted: &str| {
-            // Clients of one database share its network, but only an administrator's app may redirect a domain.
-            let may_answer = |other: &Workload| {
-                let is_privileged = other.current().is_some_and(|revision| revision.privileged);
-                !wanted.contains('.') || is_privileged || database_of(&other.name).is_some()
-            };
-            let others = snapshot.active().filter(|other| other.id != own.id && may_answer(other));
+            let others = snapshot.active().filter(|other| other.id != own.id);
             [own].into_iter().chain(others).find_map(|workload| {
                 let (name, _) = workload.services().find(|(name, service)| {
                     is_named(workload, name, service, wanted)
