@@ -31,6 +31,7 @@ from test_compatibility import (
     test_ended_bindings_and_webhook_owners_of_format_2_open_whole,
     test_extents_and_redirects_of_format_2_open_whole,
     test_files_snapshots_and_stores_of_format_2_open_whole,
+    test_repositories_holds_and_revisions_of_format_3_open_whole,
     test_streams_types_and_pods_of_format_2_open_whole,
     test_the_trash_holds_and_pins_of_format_3_open_whole,
     test_workloads_images_and_functions_of_format_2_open_whole,
@@ -54,7 +55,7 @@ from test_replicas import test_the_recorded_replicas_open
 COVERED = """
 accounts-2 backup-1 backup-1d823f41 bindings-2 cluster-1d823f41 cluster-2bb81c58 cluster-5e0e1292 compute-2 data-1 extents-2
 files-2 information-2 journals-2 node-1d823f41 node-2bb81c58 pool-1d823f41 blocks-1d823f41 backup-parity-2
-replicas-3 tls-2 keys-1d823f41 grants-3 names-3 volume-use-3 permissions-3 history-3
+replicas-3 tls-2 keys-1d823f41 grants-3 names-3 volume-use-3 permissions-3 history-3 apps-3
 """
 # The mirror module needs openat2, which QEMU 7.2 does not implement.
 EMULATED_MODULES = [word.replace("mirror,", "") for word in MODULES]

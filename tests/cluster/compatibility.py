@@ -13,6 +13,7 @@ from pathlib import Path
 
 import resp
 from accounts import enrol, ok, own_key, person, piped, policy, s3
+from app_forms import populate_apps
 from databases import now, sql
 from grants import populate_grants, populate_keys
 from history_forms import populate_history
@@ -337,6 +338,8 @@ def record(name, node):
         populate_compute(node)
     elif name.startswith("volume-use"):
         populate_volume_use(node)
+    elif name.startswith("apps"):
+        populate_apps(node)
     elif name.startswith("bindings"):
         populate_bindings(node)
     elif name.startswith("keys"):

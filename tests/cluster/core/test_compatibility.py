@@ -11,6 +11,7 @@ from pathlib import Path
 import accounts
 import pytest
 import resp
+from app_forms import check_apps
 from botocore.exceptions import ClientError
 from compatibility import (
     CUSTOMER_KEY,
@@ -183,6 +184,12 @@ def test_an_app_of_format_3_remembers_its_deleted_volume(cluster):
     node = empty_node(cluster)
     unpack("volume-use-3", node.data)
     assert "shop.data of app shop was deleted" in node.start().run("app", "start", "shop", check=False).stderr
+
+
+def test_repositories_holds_and_revisions_of_format_3_open_whole(cluster):
+    node = empty_node(cluster)
+    unpack("apps-3", node.data)
+    check_apps(node.start("--enable", "apps,oidc"))
 
 
 def test_streams_types_and_pods_of_format_2_open_whole(cluster):
