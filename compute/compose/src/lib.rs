@@ -20,7 +20,7 @@ mod verbatim;
 
 pub use files::Source;
 pub use mounts::{NO_ENGINE_SOCKET, is_engine_socket};
-pub use network::parse_ports;
+pub use network::{DEFAULT_ADDRESS, parse_ports};
 pub use project::load_edited;
 pub use project::{Application, load};
 pub use runtime::add_devices;

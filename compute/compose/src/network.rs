@@ -5,6 +5,7 @@ mod ports;
 #[cfg(test)]
 mod tests;
 
+pub use membership::DEFAULT_ADDRESS;
 pub use ports::parse_ports;
 
 use crate::document::{Item, Result};
@@ -72,7 +73,7 @@ pub fn configure(context: &Context<'_>, item: &Item<'_>, definition: &mut Defini
     names(item, definition)?;
     let (Definition { service, task }, mode) = (definition, effective_mode(context, item)?);
     (service.ports, service.routes) = (ports::parse(&ports)?, routes(&ingress)?);
-    membership::configure(context, item, mode == Mode::Bridge, &mut task.options)?;
+    membership::configure(context, item, mode == Mode::Bridge, &mut task.options, &mut service.ports)?;
     // Every port is reachable within the app.
     item.get("expose");
     let ignores_ports = match mode {

@@ -4,7 +4,11 @@ use super::{Mode, mode, services};
 use crate::document::{Item, Result};
 use crate::project::Context;
 use std::collections::{BTreeMap, BTreeSet};
-use stead_workload::Options;
+use std::net::Ipv4Addr;
+use stead_workload::{Options, Port};
+
+/// The driver option that gives the ports without an address a default one.
+pub const DEFAULT_ADDRESS: &str = "com.docker.network.bridge.host_binding_ipv4";
 
 /// An entry of the top-level `networks`.
 #[derive(Default)]
@@ -14,6 +18,7 @@ struct Network {
     is_internal: bool,
     /// A driver that puts containers on the LAN, or comes from a plugin.
     unsupported_driver: Option<String>,
+    default_address: Option<Ipv4Addr>,
 }
 
 fn network(key: &str, item: &Item<'_>) -> Result<Network> {
@@ -25,7 +30,16 @@ fn network(key: &str, item: &Item<'_>) -> Result<Network> {
         false => external.flag()?.then(|| key.to_owned()),
     };
     let driver = item.get("driver").text()?;
+
+    let option = item.get("driver_opts").get(DEFAULT_ADDRESS);
+    let default_address = match option.text()?.map(|text| text.parse::<Ipv4Addr>()) {
+        Some(Err(_)) => return option.error("expected an IPv4 address"),
+        Some(Ok(address)) if !address.is_unspecified() => Some(address),
+        _ => None,
+    };
+
     Ok(Network {
+        default_address,
         shared_name: name.filter(|name| !name.is_empty()).or(external_name),
         is_internal: item.get("internal").flag()?,
         unsupported_driver: driver.filter(|driver| !["bridge", "overlay"].contains(&driver.as_str())),
@@ -58,6 +72,7 @@ pub fn configure(
     service: &Item<'_>,
     is_attached: bool,
     options: &mut Options,
+    ports: &mut [Port],
 ) -> Result<()> {
     let mut defined = BTreeMap::from([("default".to_owned(), Network::default())]);
     for (key, item) in context.root.get("networks").entries()? {
@@ -80,6 +95,9 @@ pub fn configure(
             list.warn(&format!(
                 "the driver {driver} of network {key} is not supported; for an address in the LAN, use network_mode: host"
             ));
+        }
+        for port in &mut *ports {
+            port.address = port.address.or(network.default_address);
         }
         options.networks.extend(network.shared_name);
         options.internal &= network.is_internal;

@@ -18,6 +18,23 @@ fn load(text: &str) -> Result<Application, String> {
 }
 
 #[test]
+fn a_network_gives_ports_their_default_address() {
+    let with = |address: &str| {
+        load(&format!(
+            "{{services: {{a: {{image: a, ports: ['1:1', '10.0.0.1:2:2']}}}}, \
+             networks: {{default: {{driver_opts: {{{}: {address}}}}}}}}}",
+            crate::DEFAULT_ADDRESS
+        ))
+    };
+
+    let app = with("127.0.0.1").unwrap();
+    let addresses =
+        app.deployment.services["a"].service.ports.iter().map(|port| port.address.unwrap().to_string());
+    assert_eq!(Vec::from_iter(addresses), ["127.0.0.1", "10.0.0.1"]);
+    assert!(with("local").err().unwrap().contains("expected an IPv4 address"));
+}
+
+#[test]
 fn port_forms() {
     for (list, expected, warnings) in [
         ("'0.0.0.0:80:81', '[::]:80:81'", "*:80:81/tcp", 1),

@@ -5,11 +5,10 @@ use super::host::Host;
 use super::record::{Keys, Record, entries, items, text};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
+use stead_compose::DEFAULT_ADDRESS;
 use stead_engine::if_present;
 use stead_module::Failure;
 
-/// The option of a network that sets the address of published ports that name none.
-const DEFAULT_ADDRESS: &str = "com.docker.network.bridge.host_binding_ipv4";
 /// Docker sorts the fields of a network, so each one starts with this text.
 const NETWORK_START: &str = "{\"addrSpace\":";
 
