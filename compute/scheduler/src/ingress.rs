@@ -86,7 +86,7 @@ impl Scheduler {
 
         let message = format!("the host name {host} needs an administrator, or {CLAIM_NAME} on that name");
         Err(Failure::new(codes::ACCESS_DENIED, message)
-            .next("choose a name below the cluster's, or ask an administrator"))
+            .next("choose a name below `cluster.name` if that is set, or ask an administrator"))
     }
 
     /// Routes on one host name share its cookies, so only an administrator may add one beside another's.

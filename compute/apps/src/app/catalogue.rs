@@ -147,8 +147,15 @@ impl<'a> Plan<'a> {
         name: &str,
         choices: &Choices,
     ) -> Result<Self, Failure> {
-        let (cluster, secrets) =
-            (Cluster::read(&remote.client).await?, Secrets::read(&remote.client, name).await?);
+        let cluster = match Cluster::read(&remote.client).await {
+            Err(failure) if failure.is(codes::ACCESS_DENIED) => {
+                return Err(
+                    failure.next("a template or a pasted file needs an administrator; ask one to install it")
+                );
+            }
+            cluster => cluster?,
+        };
+        let secrets = Secrets::read(&remote.client, name).await?;
         let is_new = !cluster::has_app(remote, name).await?;
         let mut record = secrets.previous(&template.name, is_new)?;
         record.compose = choices.compose.as_deref().cloned();

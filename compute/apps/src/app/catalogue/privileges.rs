@@ -26,7 +26,7 @@ pub fn accept(
         ))?;
     } else if !is_allowed {
         return Err(Failure::new(codes::CONFLICT, format!("{REFUSAL}{}", new.join("; ")))
-            .next("if you trust its repository, allow them with --allow-privileges; nothing was changed"));
+            .next("if you trust its repository, allow them with --allow-privileges, or `privileges` in the API; nothing was changed"));
     }
 
     fetched.privileges = needed.into_iter().collect();
