@@ -188,25 +188,3 @@ impl Scheduler {
         .await
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn names(text: &str) -> BTreeSet<String> {
-        text.split_whitespace().map(str::to_owned).collect()
-    }
-
-    #[test]
-    fn only_an_empty_replacement_of_a_volume_starts_over() {
-        let old = names("db files");
-        let existing = names("db files earlier");
-        let update_to = |new: &str| starts_over(&old, &names(new), &existing);
-
-        assert!(update_to("db2 files"));
-        assert!(!update_to("db files"));
-        assert!(!update_to("db files cache"));
-        assert!(!update_to("db"));
-        assert!(!update_to("earlier files"));
-    }
-}

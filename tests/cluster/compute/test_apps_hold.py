@@ -150,6 +150,10 @@ def test_a_hold_follows_the_data(hosts, tmp_path):
         assert is_held(node, name) == (name == "held")
     assert version(5, "--yes", volume="empty")
 
+    # The earlier volume still has the app's administrator.
+    node.run("app", "release", "films")
+    assert not version(6, "--yes")
+
 
 def test_a_dump_holds_a_new_app_but_not_an_existing_one(hosts, tmp_path):
     node = start(hosts)

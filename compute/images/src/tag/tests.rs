@@ -1,3 +1,5 @@
+//! Tests of the order of tags.
+
 use super::{Version, fuzz_tags};
 use stead_runtime::Rng;
 

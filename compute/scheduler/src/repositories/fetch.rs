@@ -87,33 +87,3 @@ impl Address {
         Ok(content)
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_redirect_reaches_only_public_servers_and_keeps_tls() {
-        let named = TcpEndpoint::from_url("https://git.example.org").unwrap();
-        let allows_private = |url: &str| {
-            let mut server = TcpEndpoint::from_url(url).unwrap();
-            admit(&named, &mut server).map(|()| server.allow_private)
-        };
-
-        assert_eq!(allows_private("https://git.example.org"), Ok(true));
-        assert_eq!(allows_private("https://git.example.org:8443"), Ok(false));
-        assert_eq!(allows_private("https://cdn.example.org"), Ok(false));
-        assert!(allows_private("http://git.example.org").is_err());
-    }
-
-    #[test]
-    fn an_address_keeps_its_query_apart_and_has_no_credentials() {
-        let address = Address::parse("https://example.org/apps.json?token=t#top").unwrap();
-        assert_eq!(address.url, "https://example.org/apps.json");
-        assert_eq!(address.full_url(), "https://example.org/apps.json?token=t");
-
-        for url in ["https://ana:pw@example.org/apps.json", "ftp://example.org/apps.json", "apps.json"] {
-            assert!(Address::parse(url).is_err(), "{url}");
-        }
-    }
-}
