@@ -272,9 +272,12 @@ impl<'a> Remote<'a> {
                 table(&["Revision", "Submitted", "By", "Source"], "", rows);
                 if !snapshots.is_empty() {
                     let rows = snapshots.into_iter().map(|one| {
-                        vec![one.name, one.revision.to_string(), Vec::from_iter(one.volumes).join(" ")]
+                        let reason = one.reason().to_owned();
+                        let databases = one.databases.keys().map(|name| format!("postgres/{name}"));
+                        let data = Vec::from_iter(one.volumes.iter().cloned().chain(databases)).join(" ");
+                        vec![one.name, one.revision.to_string(), reason, data]
                     });
-                    table(&["Snapshot", "Revision", "Volumes"], "", rows);
+                    table(&["Snapshot", "Revision", "Reason", "Data"], "", rows);
                 }
             },
         );
@@ -386,7 +389,8 @@ impl<'a> Remote<'a> {
     pub async fn finish(&self, submitted: WorkloadInfo, detach: bool) -> Result<(), Failure> {
         let info = if detach { submitted } else { self.wait(&submitted.name).await? };
         let hold_steps = if self.global.json { Vec::new() } else { info.hold_steps() };
-        let details = match self.global.json || info.held || info.endpoints.is_empty() {
+        let is_open = !info.held && info.phase != Phase::Stopped && !info.endpoints.is_empty();
+        let details = match self.global.json || !is_open {
             true => None,
             false => self.client.get::<WorkloadDetails>(self.url(&info.name)).await.ok(),
         };

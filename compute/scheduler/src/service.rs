@@ -3,7 +3,9 @@
 use crate::agent::Agent;
 use crate::hold::{HOLDS, Hold};
 use crate::rpc::Probes;
-use crate::state::{APP_DATA, Networks, PAYLOADS, PEERS, Peer, Removing, SUBJECT, Scaled, WORKLOADS, key};
+use crate::state::{
+    APP_DATA, Networks, PAYLOADS, PEERS, Peer, Removing, SUBJECT, Scaled, WORKLOADS, key, payload_key,
+};
 use crate::{Addresses, Driver, NOT_FOUND, Settings, coordinator, invalid, monitor, rpc};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -234,7 +236,7 @@ impl Scheduler {
             let mut exposed = BTreeMap::new();
             let mut gangs = BTreeMap::new();
             for workload in workloads.iter().filter(|one| matches!(one.kind, Kind::App | Kind::Job)) {
-                let row = format!("{}@{}", key(workload.kind, &workload.name), workload.status.current);
+                let row = payload_key(&key(workload.kind, &workload.name), workload.status.current);
                 let Some(payload) = tables.get(&PAYLOADS, row)? else {
                     continue;
                 };
@@ -315,7 +317,7 @@ impl Scheduler {
         let state = self.host.state();
         let payload = state
             .read_local(&self.system)?
-            .get(&PAYLOADS, format!("{}@{revision}", key(workload.kind, &workload.name)))?;
+            .get(&PAYLOADS, payload_key(&key(workload.kind, &workload.name), revision))?;
         let sealed = state.read_blob(payload.ok_or_else(missing_revision)?.tasks, None).await?;
         let text = self.host.context().secrets.unseal(SEAL, &String::from_utf8_lossy(&sealed));
         let text = text.map_err(|error| Failure::new(codes::UNAVAILABLE, error.to_string()))?;
