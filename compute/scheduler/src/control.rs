@@ -95,7 +95,11 @@ impl Scheduler {
                 };
                 let stop = |one: &Instance| Instance { stopping: true, ready: false, ..one.clone() };
                 let put = workload.instances.iter().filter(is_selected).map(stop).collect();
-                let mut change = Change { put, remove: Vec::new(), status: workload.status.clone() };
+                // Right after an upgrade, the coordinator may not have recorded the layers yet.
+                let status = self
+                    .with_layers(workload, None)
+                    .map_or_else(|| workload.status.clone(), |first| first.status);
+                let mut change = Change { put, remove: Vec::new(), status };
                 if matches!(control, Control::Recreate) {
                     change
                         .status

@@ -87,10 +87,10 @@ pub fn record_layers(workload: &Workload, change: Option<Change>) -> Option<Chan
         after.apply(change.clone());
     }
 
+    // The first decision after an upgrade may already stop an instance that has no record.
+    let instances = workload.instances.iter().chain(&after.instances);
     let mut layers = after.status.layers.clone();
-    for instance in
-        after.instances.iter().filter(|instance| !instance.stopping && after.keeps_layer(instance))
-    {
+    for instance in instances.filter(|instance| !instance.stopping && after.keeps_layer(instance)) {
         if let Some(service) = after.service_of(instance)
             && !layers.iter().any(|layer| layer.serves(&after, instance))
         {

@@ -208,7 +208,9 @@ pub fn standalone(session: &Session, file: &str) -> Outcome {
     if file == "cluster/core/test_older_release.py" {
         command.env("STEAD_OLDER_BIN", revision::binary(revision::OLDER_RELEASE, Build::Test)?);
     }
-    if file == "cluster/identity/test_grants_upgrade.py" || file == "cluster/storage/test_smb_upgrade.py" {
+    if ["cluster-apps_rolling_upgrade", "cluster-grants_upgrade", "cluster-smb_upgrade"]
+        .contains(&session.step.name)
+    {
         command.env("STEAD_RELEASE_BIN", revision::binary(revision::LATEST_RELEASE, Build::Test)?);
     }
     if file == "cluster/core/test_features.py" {

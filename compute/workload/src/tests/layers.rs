@@ -53,6 +53,15 @@ fn replicas_keep_their_layers_through_a_restart_and_a_stop() {
 }
 
 #[test]
+fn a_stop_keeps_a_layer_that_an_earlier_release_has_not_recorded() {
+    let (mut simulation, layers) = running(2);
+    simulation.workload.status.layers.clear();
+
+    assert!(scale(&mut simulation, 0).is_empty());
+    assert_eq!(scale(&mut simulation, 2), layers);
+}
+
+#[test]
 fn a_layer_attracts_its_replica_but_never_returns_after_a_failover() {
     let (mut simulation, first) = running(1);
     assert_eq!(simulation.homes(), ["a"]);
