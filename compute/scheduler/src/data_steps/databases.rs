@@ -20,6 +20,7 @@ use stead_workload::{Change, DataSnapshot, Deployment, Kind, Phase, Workload, da
 /// The treatment of an app's managed databases in a rollback with data.
 #[derive(Clone, Copy, PartialEq, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[schemars(inline)]
 pub enum DatabaseChoice {
     /// Restores them, which also takes back the writes of their other clients.
     Restore,
