@@ -44,7 +44,8 @@ def test_an_import_fails_if_its_record_is_not_stored(node, tmp_path):
     host.write("/srv/record/data/f", "old")
     host.container("record", "web", {"/data": "/srv/record/data"})
     command = ["app", "import", "record", "--root", host.root]
-    done = stead(node, *command, "--profile", "x" * 40_000, check=False)
+    profiles = [f"--profile={letter * 100_000}" for letter in "abcdef"]
+    done = stead(node, *command, *profiles, check=False)
     assert done.returncode == 1 and "a source has at most" in done.stderr
     assert volumes(node, "record") == []
     assert stead(node, "app", "show", "record", check=False).returncode != 0
@@ -149,7 +150,7 @@ def test_the_console_moves_an_app_and_warns_before_a_rollback(hosts, tmp_path):
     person(first, "boss", "--role", "admin")
     push_whoami(first, "web:1")
     for volume in ("first", "second"):
-        install(first, mounting(tmp_path / "shop", volume))
+        install(first, mounting(tmp_path / "shop", volume), "--yes")
     stead(first, "app", "move", "shop", "--to", "first")
     shell(first, "shop", "web", "echo -n kept > /data/f")
     given = {"origin": url_of(first, "web"), "password": PASSWORD, "chromium": chromium_options(NAME, f"{NET}.1")}
