@@ -46,7 +46,7 @@ def test_an_import_fails_if_its_record_is_not_stored(node, tmp_path):
     command = ["app", "import", "record", "--root", host.root]
     profiles = [f"--profile={letter * 100_000}" for letter in "abcdef"]
     done = stead(node, *command, *profiles, check=False)
-    assert done.returncode == 1 and "a source has at most" in done.stderr
+    assert done.returncode == 1 and "source has at most" in done.stderr
     assert volumes(node, "record") == []
     assert stead(node, "app", "show", "record", check=False).returncode != 0
     stead(node, *command)
