@@ -66,7 +66,7 @@ impl Presence {
         let advice = format!("mount the disk; if this is all of the data, add --assume-mounted {data:?}");
         let is_assumed = is_below(data, &self.assumed);
 
-        // Files below an unused mount point are stale, or were written while the disk was away.
+        // Files below an unused mount point are stale, or were written while the disk was unmounted.
         let is_needed = |point: &&PathBuf| {
             (data.starts_with(point) || point.starts_with(data)) && !is_below(point, &self.assumed)
         };
