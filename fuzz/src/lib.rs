@@ -73,6 +73,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("search_query", Text(stead_search::fuzz_query)),
     ("solid_patch", Text(stead_gateway_solid::fuzz)),
     ("sql", Bytes(stead_database::sql::fuzz_sql)),
+    ("table_file", Bytes(stead_database_api::fuzz_import)),
     ("tls_certificate", Text(tls_certificate::run)),
     ("units", Text(stead_units::fuzz)),
     ("video_date", Bytes(stead_thumbnails::fuzz_date)),

@@ -78,9 +78,9 @@ pub fn routes() -> Vec<Endpoint> {
         put(file, tag, "Creates a database from a SQLite file", import::file).takes_bytes().json::<Info>(),
         get(file, tag, "A database as a SQLite file", export::file)
             .query::<export::FileQuery>().bytes("application/vnd.sqlite3"),
-        post(table, tag, "Adds rows from CSV or JSON Lines", import::rows)
+        post(table, tag, "Adds rows from CSV or JSON", import::rows)
             .query::<import::RowsQuery>().takes_bytes().json::<import::ImportedRows>(),
-        get(table, tag, "A table as CSV or JSON Lines", export::rows)
+        get(table, tag, "A table as CSV or JSON", export::rows)
             .query::<export::RowsQuery>().bytes("application/octet-stream"),
     ];
     routes.map(|route| route.access(Access::Authenticated).label("Database")).into()

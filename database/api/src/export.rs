@@ -1,4 +1,4 @@
-//! Exports a database as a SQLite file, or a table as CSV or JSON Lines.
+//! Exports a database as a SQLite file, or a table as CSV, JSON Lines or a JSON array.
 
 use crate::api::{Name, connect, time};
 use crate::table_file::{Format, is_formula};
@@ -7,7 +7,8 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value as JsonValue;
 use std::time::Duration;
-use stead_database::{Databases, Error, Rows, Value, quote};
+use stead_database::sql::json_digits;
+use stead_database::{Column, Databases, Error, Rows, Value, quote};
 use stead_module::api::{Body, IntoResponse, Path, Query, Response, Service};
 use stead_module::auth::Caller;
 
@@ -39,9 +40,13 @@ pub async fn file(
     Ok((headers, Body::from_stream(content)).into_response())
 }
 
-fn csv_line(output: &mut String, values: &[Value], raw: bool) {
-    for (index, value) in values.iter().enumerate() {
+fn csv_line(output: &mut String, columns: &[Column], values: &[Value], raw: bool) {
+    for (index, (column, value)) in columns.iter().zip(values).enumerate() {
         output.extend((index > 0).then_some(','));
+        if let Some(digits) = json_digits::digits(column, value) {
+            output.push_str(digits);
+            continue;
+        }
         match value.to_json() {
             JsonValue::Null if values.len() > 1 => {}
             JsonValue::Null => output.push_str("\"\""),
@@ -59,19 +64,26 @@ fn csv_line(output: &mut String, values: &[Value], raw: bool) {
     output.push_str("\r\n");
 }
 
-fn render(chunk: &Rows, query: &RowsQuery, mut output: String) -> String {
+/// `header` is present for the first chunk.
+fn render(chunk: &Rows, query: &RowsQuery, header: Option<String>) -> String {
+    let is_array = query.format == Format::Json;
+    let mut separator = if header.is_some() { "" } else { "," };
+    let mut output = header.unwrap_or_default();
+
     for row in &chunk.rows {
         if query.format == Format::Csv {
-            csv_line(&mut output, row, query.raw);
+            csv_line(&mut output, &chunk.columns, row, query.raw);
             continue;
         }
-        let fields = chunk
-            .columns
-            .iter()
-            .zip(row)
-            .map(|(column, value)| format!("{}:{}", JsonValue::from(&*column.name), value.to_json()));
-        output.extend(["{", &fields.collect::<Vec<_>>().join(","), "}\n"]);
+        let fields = chunk.columns.iter().zip(row).map(|(column, value)| {
+            format!("{}:{}", JsonValue::from(&*column.name), json_digits::write(column, value))
+        });
+        let object = format!("{{{}}}", fields.collect::<Vec<_>>().join(","));
+        output.extend(if is_array { [separator, "\n", &object] } else { ["", &object, "\n"] });
+        separator = ",";
     }
+
+    output.extend((is_array && !chunk.more).then_some("\n]\n"));
     output
 }
 
@@ -83,12 +95,15 @@ pub async fn rows(
 ) -> Result<Response, Error> {
     let mut session = connect(&databases, caller, &name, query.at.as_deref()).await?;
     session.set_timeout(Duration::MAX);
-    let (chunk, mut header) =
-        (session.execute(&format!("SELECT * FROM {}", quote(&table)), Vec::new()).await?, String::new());
+    let (request, values) = json_digits::bind(&format!("SELECT * FROM {}", quote(&table)), &[]);
+    let chunk = session.execute(&request, values).await?;
+    let mut header = String::new();
     if query.format == Format::Csv {
         let names: Vec<_> = chunk.columns.iter().map(|column| Value::Text(column.name.clone())).collect();
-        csv_line(&mut header, &names, query.raw);
+        csv_line(&mut header, &chunk.columns, &names, query.raw);
     }
+    header.extend((query.format == Format::Json).then_some('['));
+
     let content = stream::try_unfold(
         (session, chunk, query, Some(header)),
         |(mut session, mut chunk, query, header)| async move {
@@ -97,7 +112,7 @@ pub async fn rows(
                 None if chunk.more => session.fetch(&mut chunk).await?,
                 None => return Ok::<_, Error>(None),
             }
-            Ok(Some((render(&chunk, &query, header.unwrap_or_default()), (session, chunk, query, None))))
+            Ok(Some((render(&chunk, &query, header), (session, chunk, query, None))))
         },
     );
     Ok(([("content-type", "application/octet-stream")], Body::from_stream(content)).into_response())

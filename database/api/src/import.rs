@@ -1,18 +1,21 @@
 //! Imports. An upload is stored first, so a slow client holds no lock, and then applied in one transaction.
 
 mod convert;
+mod date;
 mod number;
 mod survey;
 
 use crate::api::Name;
-use crate::table_file::{Cell, Format, Row, TableFile, at_line};
+use crate::table_file::{Cell, Format, Options, Row, TableFile, at_line};
 use convert::{Rule, Target};
+use date::Order;
 use futures::StreamExt;
 use number::Mark;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::fs::File;
+use std::io::{Read, Seek};
 use std::time::Duration;
 use stead_database::rusqlite::params_from_iter;
 use stead_database::sql::Declared;
@@ -34,6 +37,46 @@ pub struct RowsQuery {
     raw: bool,
     /// The decimal mark of numbers in text. By default it is detected.
     decimal: Option<Mark>,
+    /// The order of day and month in dates such as 01/02/2030. By default, a column's other dates decide.
+    dates: Option<Order>,
+    /// The file's encoding, such as `windows-1252`, unless it has a byte order mark. Defaults to UTF-8.
+    encoding: Option<String>,
+    /// The line of a CSV file's header, or 0 if it has none. By default it is detected.
+    header_line: Option<usize>,
+}
+
+impl RowsQuery {
+    fn open(&self, file: impl Read + Send + 'static) -> Result<TableFile, Error> {
+        let Self { format, raw, header_line, .. } = *self;
+        TableFile::open(file, Options { format, raw, header_line, encoding: self.encoding.as_deref() })
+    }
+
+    /// Surveys the upload, and opens it again for the second pass.
+    fn survey(&self, mut upload: File) -> Result<(Survey, TableFile), Error> {
+        upload.rewind()?;
+        let survey = Survey::read(self.open(upload.try_clone()?)?, self.decimal, self.dates)?;
+
+        upload.rewind()?;
+        Ok((survey, self.open(upload)?))
+    }
+}
+
+/// Reads the input as CSV and as JSON.
+///
+/// # Panics
+/// If a value does not fit the type that was inferred for its column.
+pub fn fuzz_import(input: &[u8]) {
+    for format in [Format::Csv, Format::Jsonl] {
+        let options = Options { format, raw: false, encoding: None, header_line: None };
+        let open = || TableFile::open(std::io::Cursor::new(input.to_vec()), options);
+        let Ok(survey) = open().and_then(|file| Survey::read(file, None, None)) else {
+            continue;
+        };
+
+        let rule = |column| Rule::choose(&survey, column, None, format).0;
+        let rules = Vec::from_iter((0..survey.columns.len()).map(rule));
+        open().and_then(|mut file| next_batch(&mut file, &rules)).expect("a surveyed file converts");
+    }
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -41,7 +84,7 @@ pub struct ImportedRows {
     pub rows: u64,
     /// Whether the table is new.
     pub created: bool,
-    /// The guesses that the import has made. Each names its column.
+    /// The guesses that the import has made. Each names its column, except for a skipped title.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
 }
@@ -181,15 +224,50 @@ fn next_batch(file: &mut TableFile, rules: &[Rule]) -> Result<Vec<Row<Value>>, E
     Ok(rows)
 }
 
+/// Without a header, the fields go to the table's columns in order.
+fn names_in_order(existing: &[Vec<Value>], table: &str, fields: usize) -> Result<Vec<String>, Error> {
+    let name = |row: &Vec<Value>| match row.first() {
+        Some(Value::Text(name)) => Some(name.clone()),
+        _ => None,
+    };
+    let names = Vec::from_iter(existing.iter().filter_map(name));
+    match names.len() {
+        columns if columns == fields => Ok(names),
+        columns => {
+            Err(Error::invalid(format!("table {table} has {columns} columns, but the file has {fields}")))
+        }
+    }
+}
+
 /// Creates the table if it is missing, and chooses how each column of the file is read.
 async fn prepare(
     session: &mut Session,
     table: &str,
-    survey: &Survey,
+    survey: &mut Survey,
     format: Format,
+    header_line: Option<usize>,
 ) -> Result<(Vec<Rule>, ImportedRows), Error> {
     let existing = session.execute(TARGETS, vec![Value::Text(table.to_owned())]).await?.rows;
-    let (mut rules, mut notes, created) = (Vec::new(), Vec::new(), existing.is_empty());
+    let created = existing.is_empty();
+    match (header_line, survey.value_in_header()) {
+        _ if survey.is_json => {}
+        (Some(0), _) if !created => survey.columns = names_in_order(&existing, table, survey.columns.len())?,
+        (None, Some(name)) if target(&existing, table, name).is_err() => {
+            return Err(Error::invalid(format!(
+                "the header has the name {:?}, which looks like a value; pass --header-line 0 if the file \
+                 has no header, or else the header's line",
+                format!("{name:.40}")
+            )));
+        }
+        _ => {}
+    }
+
+    let title = survey
+        .title
+        .iter()
+        .map(|title| format!("skipped the title {title:?}; if it is the header, pass --header-line 1"));
+    let mut notes = Vec::from_iter(title);
+    let mut rules = Vec::new();
     for (column, name) in survey.columns.iter().enumerate() {
         let renamed = survey.renamed.get(&column);
         let target = (!created).then(|| target(&existing, table, name)).transpose();
@@ -217,20 +295,22 @@ async fn load(
     mut session: Session,
     table: String,
     upload: File,
-    RowsQuery { format, raw, decimal }: RowsQuery,
+    query: RowsQuery,
 ) -> Result<ImportedRows, Error> {
-    let copy = upload.try_clone()?;
-    let survey = blocking(move || Survey::read(TableFile::open(copy, format, raw)?, decimal)).await?;
-    let mut file = blocking(move || TableFile::open(upload, format, raw)).await?;
+    // Both JSON formats convert alike, and a primary of release 1d823f41 knows only one.
+    let format = if query.format == Format::Csv { Format::Csv } else { Format::Jsonl };
+    let header_line = query.header_line;
+    let (mut survey, mut file) = blocking(move || query.survey(upload)).await?;
+
     session.set_timeout(Duration::from_secs(600));
     session.execute("BEGIN IMMEDIATE", Vec::new()).await?;
-    let (mut rules, mut imported) = prepare(&mut session, &table, &survey, format).await?;
+    let (mut rules, mut imported) = prepare(&mut session, &table, &mut survey, format, header_line).await?;
     loop {
         let rows;
         (rows, file, rules) = blocking(move || (next_batch(&mut file, &rules), file, rules)).await;
         let batch = Insert {
             table: table.clone(),
-            columns: file.columns.clone(),
+            columns: survey.columns.clone(),
             format,
             decimal_comma: false,
             rows: rows?,

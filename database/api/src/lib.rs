@@ -7,6 +7,8 @@ mod import;
 mod query;
 mod table_file;
 
+pub use import::fuzz_import;
+
 use stead_cli::Confirmation;
 use stead_database::{Databases, procedure};
 use stead_module::{ConsolePage, Failure, Host, Manifest, Module, async_trait};

@@ -1,15 +1,18 @@
-//! Reads rows from CSV, as spreadsheets save it, and from JSON Lines. All functions block.
+//! Reads rows from CSV, as spreadsheets save it, and from JSON. All functions block.
 
+mod decode;
+mod json;
+mod layout;
 mod quotes;
 
-use quotes::{QuoteError, StrictQuotes};
+use decode::Decoded;
+use json::Objects;
+use layout::Layout;
+use quotes::StrictQuotes;
 use schemars::JsonSchema;
-use serde::de::{Deserializer, MapAccess, Visitor};
 use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
 use std::collections::{BTreeMap, HashSet};
-use std::fs::File;
-use std::io::{BufRead, BufReader, Read, Seek};
+use std::io::{BufReader, Cursor, Read};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use stead_database::{Error, MAX_VALUE_BYTES};
@@ -24,6 +27,18 @@ const SAMPLE_BYTES: usize = 64 << 10;
 pub enum Format {
     Csv,
     Jsonl,
+    Json,
+}
+
+/// The caller's statements about a file.
+#[derive(Clone, Copy)]
+pub struct Options<'a> {
+    pub format: Format,
+    /// Keeps the apostrophe before a formula.
+    pub raw: bool,
+    pub encoding: Option<&'a str>,
+    /// The line of a CSV header, or 0 for none.
+    pub header_line: Option<usize>,
 }
 
 /// A value as the file has it. CSV has only text and nulls.
@@ -53,14 +68,12 @@ impl Read for Limited {
 
 enum Source {
     Csv(csv::Reader<StrictQuotes<BufReader<Limited>>>),
-    Jsonl(BufReader<Limited>),
+    Json(Objects<BufReader<Limited>>),
 }
 
 pub struct TableFile {
     source: Source,
     row_bytes: Arc<AtomicUsize>,
-    /// The JSON lines that were read.
-    line: u64,
     crlf: bool,
     raw: bool,
     /// The fields of a CSV header up to its last name. Every row must have as many.
@@ -76,7 +89,11 @@ pub struct TableFile {
     pub renamed: BTreeMap<usize, String>,
     /// The separator of CSV fields. A JSON file has a comma.
     pub delimiter: u8,
-    pub format: Format,
+    pub is_json: bool,
+    /// The start of the text above a detected header.
+    pub title: Option<String>,
+    /// The first record of a CSV file without a header.
+    first_row: Option<(u64, Vec<String>)>,
 }
 
 /// Whether a spreadsheet would run the text as a formula, after dropping its leading apostrophes. An export adds one
@@ -85,42 +102,33 @@ pub fn is_formula(text: &str) -> bool {
     text.trim_start_matches('\'').starts_with(['=', '+', '-', '@', '\t', '\r'])
 }
 
-/// The members of a JSON object, in order.
-struct Members(Vec<(String, Box<RawValue>)>);
+/// A problem that a reader has found, with its line.
+#[derive(Debug)]
+struct LineError(u64, String);
 
-impl<'de> Visitor<'de> for Members {
-    type Value = Self;
-
-    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
-        while let Some(member) = map.next_entry()? {
-            self.0.push(member);
-        }
-        Ok(self)
+impl std::fmt::Display for LineError {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str(&self.1)
     }
 }
 
-/// Arrays and objects become text.
-fn json_cell(json: &str) -> serde_json::Result<Cell> {
-    if json.starts_with(['[', '{']) {
-        return Ok(Cell::Text(json.to_owned()));
+impl std::error::Error for LineError {}
+
+impl From<LineError> for std::io::Error {
+    fn from(error: LineError) -> Self {
+        Self::other(error)
     }
-    Ok(match serde_json::from_str(json)? {
-        serde_json::Value::Null => Cell::Null,
-        serde_json::Value::Bool(value) => Cell::Boolean(value),
-        serde_json::Value::String(text) => Cell::Text(text),
-        _ => Cell::Number(json.to_owned()),
-    })
+}
+
+/// `line` applies if the error has none of its own.
+fn read_error(line: u64, error: &std::io::Error) -> Error {
+    let known = error.get_ref().and_then(|cause| cause.downcast_ref::<LineError>());
+    at_line(known.map_or(line, |known| known.0), error)
 }
 
 fn csv_error(line: u64, error: &csv::Error) -> Error {
     match error.kind() {
-        csv::ErrorKind::Io(error) if error.get_ref().is_some_and(|cause| cause.is::<QuoteError>()) => {
-            Error::new("22P04", error.to_string())
-        }
+        csv::ErrorKind::Io(error) => read_error(line, error),
         _ => at_line(line, error),
     }
 }
@@ -129,112 +137,101 @@ pub fn at_line(line: u64, message: impl std::fmt::Display) -> Error {
     Error::new("22P04", format!("line {line}: {message}"))
 }
 
-/// A CSV file may be in UTF-8, in UTF-16 with a byte order mark, or in Windows-1252.
-fn decode(mut file: File, format: Format) -> std::io::Result<Box<dyn Read + Send>> {
-    file.rewind()?;
-    let (mut buffer, mut valid, mut decoder) =
-        (vec![0; SAMPLE_BYTES], format == Format::Jsonl, encoding_rs::UTF_8.new_decoder());
-    let mut text = vec![0; 4 * SAMPLE_BYTES];
-    while !valid {
-        let length = file.read(&mut buffer)?;
-        let (result, ..) =
-            decoder.decode_to_utf8_without_replacement(&buffer[..length], &mut text, length == 0);
-        if result != encoding_rs::DecoderResult::InputEmpty {
-            break;
-        }
-        valid = length == 0;
-    }
-    file.rewind()?;
-    let encoding = Some(encoding_rs::WINDOWS_1252).filter(|_| !valid);
-    let mut builder = encoding_rs_io::DecodeReaderBytesBuilder::new();
-    Ok(Box::new(
-        builder.encoding(encoding).bom_override(true).utf8_passthru(true).strip_bom(true).build(file),
-    ))
-}
-
-/// The separator that occurs most often outside quotes in the first line.
-fn separator(sample: &[u8]) -> u8 {
-    let (mut quoted, mut counts) = (false, [(0, b'|'), (0, b'\t'), (0, b';'), (0, b',')]);
-    for byte in sample.trim_ascii_start() {
-        quoted ^= *byte == b'"';
-        match counts.iter_mut().find(|(_, separator)| separator == byte) {
-            _ if quoted => {}
-            Some((count, _)) => *count += 1,
-            None if b"\r\n".contains(byte) => break,
-            None => {}
-        }
-    }
-    counts.into_iter().max_by_key(|(count, _)| *count).map_or(b',', |(_, separator)| separator)
-}
-
-/// Whether a space follows each separator of the first line, as in `item, amount`.
-fn has_padded_header(sample: &[u8], delimiter: u8) -> bool {
-    let header = sample.trim_ascii_start().split(|byte| b"\r\n".contains(byte)).next();
-    let mut names = header.unwrap_or_default().split(|byte| *byte == delimiter).skip(1).peekable();
-    names.peek().is_some() && names.all(|name| name.starts_with(b" "))
-}
-
 /// The number of fields up to the last one that is not blank.
 fn used_fields(fields: &[String]) -> usize {
     let last = fields.iter().rposition(|field| !field.trim().is_empty());
     last.map_or(0, |index| index + 1)
 }
 
+/// The first line of the text above a header, apart from a declaration of the separator.
+fn title(skipped: &[u8], delimiter: u8) -> Option<String> {
+    let text = String::from_utf8_lossy(skipped);
+    let mut lines = text.split(['\r', '\n']).map(|line| line.trim_matches([char::from(delimiter), '"', ' ']));
+    lines.find(|line| !line.is_empty() && !line.starts_with("sep=")).map(|line| format!("{line:.40}"))
+}
+
+/// Reads the start of the text, for detection.
+fn read_sample(text: &mut impl Read, is_json: bool) -> Result<Vec<u8>, Error> {
+    let mut sample = Vec::new();
+    let result = text.take(SAMPLE_BYTES as u64).read_to_end(&mut sample);
+
+    // A binary file is also invalid text, but no encoding would help it.
+    if sample.contains(&0) {
+        return Err(Error::invalid(
+            "the file is not text; save it as CSV or JSON, or pass --encoding utf-16le if that is its encoding",
+        ));
+    }
+    result.map_err(|error| read_error(1, &error))?;
+    if !is_json && (sample.starts_with(b"{\"") || sample.starts_with(b"[{")) {
+        return Err(Error::invalid("the file looks like JSON, not CSV; pass --format json"));
+    }
+    Ok(sample)
+}
+
 impl TableFile {
-    /// `raw` keeps the apostrophe before a formula.
-    pub fn open(file: File, format: Format, raw: bool) -> Result<Self, Error> {
-        let (row_bytes, mut text, mut sample) =
-            (Arc::<AtomicUsize>::default(), decode(file, format)?, Vec::new());
-        text.by_ref().take(SAMPLE_BYTES as u64).read_to_end(&mut sample)?;
-        if sample.contains(&0) {
-            return Err(Error::invalid("the file is not text; save it as CSV or JSON Lines in UTF-8"));
-        }
-        if format == Format::Csv && sample.starts_with(b"{\"") {
-            return Err(Error::invalid("the file looks like JSON Lines, not CSV; use the format jsonl"));
-        }
-        let (delimiter, skipped) = match sample[..] {
-            _ if format == Format::Jsonl => (b',', 0),
-            [b's', b'e', b'p', b'=', delimiter, b'\r' | b'\n', ..] => (delimiter, 5),
-            _ => (separator(&sample), 0),
-        };
-        let is_padded = has_padded_header(&sample[skipped..], delimiter);
+    pub fn open(file: impl Read + Send + 'static, options: Options<'_>) -> Result<Self, Error> {
+        let is_json = options.format != Format::Csv;
+        let mut text = Decoded::new(BufReader::with_capacity(SAMPLE_BYTES, file), options.encoding)?;
+        let mut sample = read_sample(&mut text, is_json)?;
         let crlf = sample.iter().find(|byte| b"\r\n".contains(byte)) == Some(&b'\r');
-        let text = std::io::Cursor::new(sample.split_off(skipped)).chain(text);
+        let Layout { start, delimiter, is_padded } = match is_json {
+            true => Layout { start: 0, delimiter: b',', is_padded: false },
+            false => Layout::of(&sample, options.header_line)?,
+        };
+
+        let rest = sample.split_off(start);
+        let title = options.header_line.is_none().then(|| title(&sample, delimiter)).flatten();
+        // The line breaks of the skipped text keep the line numbers right.
+        sample.retain(|byte| b"\r\n".contains(byte));
+        sample.extend(rest);
+
         // With a line break after the last record too, all line numbers are counted alike.
-        let text = text.chain(&b"\r\n"[usize::from(!crlf)..]);
+        let text = Cursor::new(sample).chain(text).chain(&b"\r\n"[usize::from(!crlf)..]);
+        let row_bytes = Arc::<AtomicUsize>::default();
         let text = BufReader::new(Limited(Box::new(text), row_bytes.clone()));
-        let source = match format {
-            Format::Csv => Source::Csv(
+        let source = match is_json {
+            true => Source::Json(Objects::new(text)),
+            false => Source::Csv(
                 csv::ReaderBuilder::new()
                     .delimiter(delimiter)
                     .has_headers(false)
                     .flexible(true)
                     .from_reader(StrictQuotes::new(text, delimiter, is_padded)),
             ),
-            Format::Jsonl => Source::Jsonl(text),
         };
+
         let mut file = Self {
             source,
             row_bytes,
-            line: 0,
             crlf,
-            raw,
+            raw: options.raw,
             named_fields: 0,
             header_fields: 0,
             taken: HashSet::new(),
             columns: Vec::new(),
             renamed: BTreeMap::new(),
             delimiter,
-            format,
+            is_json,
+            title,
+            first_row: None,
         };
-        if format == Format::Csv {
-            file.read_header()?;
+        if !is_json {
+            file.read_header(options.header_line != Some(0))?;
         }
         Ok(file)
     }
 
-    fn read_header(&mut self) -> Result<(), Error> {
+    fn read_header(&mut self, has_header: bool) -> Result<(), Error> {
         let (line, header) = self.next_record()?.ok_or_else(|| Error::invalid("the file is empty"))?;
+        if !has_header {
+            for position in 1..=header.len() {
+                self.column(line, &format!("column_{position}"))?;
+            }
+            self.named_fields = header.len();
+            self.first_row = Some((line, header));
+            return Ok(());
+        }
+
         self.named_fields = used_fields(&header);
         // One name followed by several empty fields is a title, so rows must not add columns to it.
         let is_title = self.named_fields <= 1 && header.len() > 2;
@@ -303,59 +300,53 @@ impl TableFile {
         }
     }
 
-    /// An empty CSV field is NULL.
     pub fn next_row(&mut self) -> Result<Option<Row<Cell>>, Error> {
-        let Source::Jsonl(reader) = &mut self.source else {
-            let Some((line, mut fields)) = self.next_record()? else {
-                return Ok(None);
-            };
-            let used = used_fields(&fields);
-            while fields.len() == self.header_fields && self.columns.len() < used {
-                self.add_csv_column(line, "")?;
-            }
-            let wanted = self.columns.len();
-            if fields.len() < self.named_fields || used > wanted {
-                return Err(at_line(line, format_args!("expected {wanted} fields, found {}", fields.len())));
-            }
-            fields.truncate(wanted);
-            let value = |field: String| match field.strip_prefix('\'') {
-                Some(text) if !self.raw && is_formula(text) => Cell::Text(text.to_owned()),
-                _ if field.is_empty() => Cell::Null,
-                _ => Cell::Text(field),
-            };
-            return Ok(Some((line, fields.into_iter().map(value).enumerate().collect())));
+        let Source::Json(objects) = &mut self.source else {
+            return self.next_csv_row();
         };
-        let mut text = String::new();
-        while text.trim().is_empty() {
-            self.row_bytes.store(0, Ordering::Relaxed);
-            self.line += 1;
-            text.clear();
-            if reader.read_line(&mut text).map_err(|error| at_line(self.line, error))? == 0 {
-                return Ok(None);
-            }
-        }
-        let line = self.line;
-        let invalid = |error: serde_json::Error| {
-            let cause = error.to_string();
-            at_line(
-                line,
-                format_args!(
-                    "expected one JSON object per line: {}",
-                    cause.split(" at line").next().unwrap_or_default()
-                ),
-            )
+        self.row_bytes.store(0, Ordering::Relaxed);
+        let Some((line, members)) = objects.next_object()? else {
+            return Ok(None);
         };
-        let mut parser = serde_json::Deserializer::from_str(&text);
-        let members =
-            parser.deserialize_map(Members(Vec::new())).and_then(|members| parser.end().map(|()| members));
+
         let mut values = Vec::new();
-        for (name, json) in members.map_err(invalid)?.0 {
+        for (name, cell) in members {
             let column = self.column(line, &name)?;
             if values.iter().any(|(known, _)| *known == column) {
                 return Err(at_line(line, format_args!("two members are named {name:?}")));
             }
-            values.push((column, json_cell(json.get()).map_err(invalid)?));
+            values.push((column, cell));
         }
         Ok(Some((line, values)))
+    }
+
+    /// An empty field is NULL.
+    fn next_csv_row(&mut self) -> Result<Option<Row<Cell>>, Error> {
+        let record = self.first_row.take().map(Ok).or_else(|| self.next_record().transpose());
+        let Some((line, mut fields)) = record.transpose()? else {
+            return Ok(None);
+        };
+
+        let used = used_fields(&fields);
+        while fields.len() == self.header_fields && self.columns.len() < used {
+            self.add_csv_column(line, "")?;
+        }
+        let wanted = self.columns.len();
+        if fields.len() < self.named_fields || used > wanted {
+            let advice =
+                if used > wanted { "; if a title is above the header, pass --header-line" } else { "" };
+            return Err(at_line(
+                line,
+                format_args!("expected {wanted} fields, found {}{advice}", fields.len()),
+            ));
+        }
+
+        fields.truncate(wanted);
+        let value = |field: String| match field.strip_prefix('\'') {
+            Some(text) if !self.raw && is_formula(text) => Cell::Text(text.to_owned()),
+            _ if field.is_empty() => Cell::Null,
+            _ => Cell::Text(field),
+        };
+        Ok(Some((line, fields.into_iter().map(value).enumerate().collect())))
     }
 }

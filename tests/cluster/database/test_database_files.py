@@ -42,7 +42,7 @@ def as_csv(rows, delimiter=",", end="\r\n"):
     [
         as_csv(ROWS, end="\n").encode(),
         as_csv(ROWS).removesuffix("\r\n").encode("utf-8-sig"),
-        as_csv(ROWS, ";").replace("1.5", "1,5").encode("cp1252"),
+        as_csv(ROWS, ";").replace("1.5", "1,5").encode(),
         as_csv(ROWS, "\t").encode("utf-16"),
         ("sep=|\r\n" + as_csv(ROWS, "|")).encode(),
         as_csv([[*row, ""] for row in [*ROWS, [""] * 4]]).encode(),
@@ -113,7 +113,7 @@ def test_empty_text_formulas_large_numbers_and_generated_columns_survive(node, t
     node.run("db", "import", "db", tmp_path / "b.csv")
     assert sql(node, "db", "select * from b") == sql(node, "db", "select * from a")
     table = load(node, tmp_path / "a.jsonl", b'{"z": 12345678901234567890, "a": 9007199254740993}\n{"a": 1.5}')
-    assert sql(node, "db", f"select * from {table}") == [["12345678901234567890", "9007199254740993"], [None, "1.5"]]
+    assert sql(node, "db", f"select * from {table}") == [["12345678901234567890", 9007199254740993], [None, 1.5]]
 
 
 def test_exported_text_is_no_formula(node, tmp_path):

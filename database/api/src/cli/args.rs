@@ -49,15 +49,16 @@ pub enum FileFormat {
     Sqlite,
     Csv,
     Jsonl,
+    Json,
 }
 
 #[derive(Args)]
 pub struct Transfer {
     /// The database
     pub name: String,
-    /// A SQLite, CSV or JSON Lines file
+    /// A SQLite, CSV, JSON Lines or JSON file
     pub file: PathBuf,
-    /// The table of a CSV or JSON Lines file [default: the file's name]
+    /// The table of a CSV or JSON file [default: the file's name]
     #[arg(long)]
     pub table: Option<String>,
     /// The file's format [default: from its extension]
@@ -69,6 +70,21 @@ pub struct Transfer {
     /// The decimal mark of the numbers in an imported file [default: detected]
     #[arg(long, value_name = "MARK", value_parser = ["point", "comma"])]
     pub decimal: Option<String>,
+}
+
+#[derive(Args)]
+pub struct Import {
+    #[command(flatten)]
+    pub transfer: Transfer,
+    /// The file's encoding, such as windows-1252 [default: UTF-8, or its byte order mark]
+    #[arg(long, value_name = "NAME")]
+    pub encoding: Option<String>,
+    /// The order of day and month in dates such as 01/02/2030 [default: detected]
+    #[arg(long, value_name = "ORDER", value_parser = ["dmy", "mdy"])]
+    pub dates: Option<String>,
+    /// The line of a CSV file's header, or 0 if it has none [default: detected]
+    #[arg(long, value_name = "LINE")]
+    pub header_line: Option<usize>,
 }
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
@@ -163,12 +179,12 @@ pub enum Action {
         #[command(flatten)]
         at: At,
     },
-    /// Create a database from a SQLite file, or add rows from CSV or JSON Lines
+    /// Create a database from a SQLite file, or add rows from CSV or JSON
     #[command(
-        after_help = "Examples:\n  stead db import shop shop.sqlite\n  stead db import shop prices.csv --table items"
+        after_help = "Examples:\n  stead db import shop shop.sqlite\n  stead db import shop prices.csv --table items\n  stead db import shop orders.csv --encoding windows-1252 --dates dmy"
     )]
-    Import(Transfer),
-    /// Write a database as a SQLite file, or a table as CSV or JSON Lines
+    Import(Import),
+    /// Write a database as a SQLite file, or a table as CSV or JSON
     #[command(after_help = "Examples:\n  stead db export shop shop.sqlite\n  stead db export shop items.csv")]
     Export {
         #[command(flatten)]
@@ -236,7 +252,7 @@ impl Action {
         match self {
             Self::Create(_) | Self::Url(_) | Self::Upgrade { .. } | Self::List => None,
             Self::Sql(Query { name, .. })
-            | Self::Import(Transfer { name, .. })
+            | Self::Import(Import { transfer: Transfer { name, .. }, .. })
             | Self::Export { transfer: Transfer { name, .. }, .. }
             | Self::Show { name }
             | Self::Branch { source: name, .. }

@@ -1,6 +1,6 @@
 //! Moves files between the local disk and the API.
 
-use super::args::{FileFormat, Transfer};
+use super::args::{FileFormat, Import, Transfer};
 use super::{confirm, print, url};
 use crate::import::ImportedRows;
 use futures::TryStreamExt;
@@ -21,6 +21,7 @@ impl Transfer {
         let format = match (self.format, extension.as_str()) {
             (Some(FileFormat::Csv), _) | (None, "csv" | "tsv" | "txt") => "csv",
             (Some(FileFormat::Jsonl), _) | (None, "jsonl" | "ndjson") => "jsonl",
+            (Some(FileFormat::Json), _) | (None, "json") => "json",
             (Some(FileFormat::Sqlite), _) | (None, "sqlite" | "sqlite3" | "db") => {
                 return match self.table {
                     Some(_) => Err(Failure::usage("--table does not apply to a SQLite file")),
@@ -29,7 +30,7 @@ impl Transfer {
             }
             _ => {
                 return Err(Failure::usage(format!("cannot tell the format of {}", self.file.display()))
-                    .next("use a .sqlite, .csv or .jsonl file, or add --format"));
+                    .next("use a .sqlite, .csv, .jsonl or .json file, or add --format"));
             }
         };
         let table = self
@@ -64,11 +65,17 @@ fn require_closed(path: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-pub async fn import(global: &Global, client: &Client, transfer: Transfer) -> Result<(), Failure> {
+pub async fn import(global: &Global, client: &Client, import: Import) -> Result<(), Failure> {
+    let Import { transfer, encoding, dates, header_line } = import;
     let failed = |error| Failure::io(format_args!("cannot read {}", transfer.file.display()), &error);
     let ((url, table), file) =
         (transfer.route()?, tokio::fs::File::open(&transfer.file).await.map_err(failed)?);
+    let url = url
+        .maybe("encoding", encoding.as_deref())
+        .maybe("dates", dates.as_deref())
+        .maybe("header_line", header_line.map(|line| line.to_string()).as_deref());
     require_closed(&transfer.file)?;
+
     let bar = progress::bytes("importing", file.metadata().await.map_err(failed)?.len(), global.json);
     let counter = bar.clone();
     let content =

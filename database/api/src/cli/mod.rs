@@ -166,7 +166,7 @@ async fn dispatch(global: &Global, client: &Client, action: Action) -> Result<u8
             let request = CreateDatabase { from: Some(source), at: at.parse()? };
             confirm(global, "created", client.post(url(&name), &request).await?);
         }
-        Action::Import(transfer) => files::import(global, client, transfer).await?,
+        Action::Import(import) => files::import(global, client, import).await?,
         Action::Export { transfer, at } => files::export(global, client, transfer, at.parse()?).await?,
         Action::Set { memory, new_password, reset_settings, .. }
             if memory.is_some() || new_password || reset_settings =>

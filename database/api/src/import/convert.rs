@@ -3,7 +3,8 @@
 //! The node that has the file removes its notation, which takes a [survey](super::survey) of all rows. The
 //! primary then applies the column's type.
 
-use super::number::{Mark, Number, is_missing};
+use super::date::{Moment, is_iso};
+use super::number::{Mark, Number, Storage, is_missing};
 use super::survey::{CHOOSE_MARK, Notation, Survey};
 use crate::table_file::{Cell, Format};
 use stead_database::sql::{Declared, Kind};
@@ -43,6 +44,24 @@ impl Notation {
         };
         plain.map(str::to_owned).map_err(|cause| problem(&cause))
     }
+
+    /// Returns the date or timestamp in ISO 8601.
+    fn iso(self, text: &str, of: Type) -> Result<String, String> {
+        let problem = |problem: &str| format!("{:?} {problem}", format!("{text:.40}"));
+        let iso = match is_iso(text) {
+            true => text.to_owned(),
+            false => Moment::parse(text)
+                .ok_or_else(|| problem("is not a date; write it as 2030-01-31 or 2030-01-31 12:00:00"))?
+                .iso(self.order)
+                .map_err(|cause| problem(&cause))?,
+        };
+
+        let time = Type::Timestamp.parse_datetime(&iso, false).map(|moment| moment.time());
+        match of == Type::Date && time != Some(jiff::civil::Time::midnight()) {
+            true => Err(problem("has a time of day, which a date column would drop")),
+            false => Ok(iso),
+        }
+    }
 }
 
 /// The way in which the cells of one column are read.
@@ -78,16 +97,21 @@ impl Rule {
                 Self::Typed { of, notation, is_nullable: !target.not_null && !target.is_key, format }
             }
             Some(_) if format == Format::Jsonl => Self::Untyped,
-            _ if survey.infer(column) != "TEXT" => Self::Inferred(notation),
-            _ => {
-                let notes = survey.text_note(column).into_iter().chain(survey.row_notes(column));
-                return (Self::Verbatim, notes.collect());
-            }
+            _ => match Type::of_column(survey.infer(column)) {
+                Some(of) if is_number_type(of) => Self::Inferred(notation),
+                Some(of @ (Type::Date | Type::Timestamp)) => {
+                    Self::Typed { of, notation, is_nullable: true, format }
+                }
+                _ => {
+                    let notes = survey.text_note(column).into_iter().chain(survey.row_notes(column));
+                    return (Self::Verbatim, notes.collect());
+                }
+            },
         };
         let mut notes = match rule {
             Self::Verbatim => return (rule, survey.row_notes(column)),
             Self::Untyped => return (rule, Vec::new()),
-            Self::Typed { of, .. } if !is_number_type(of) => Vec::new(),
+            Self::Typed { of, .. } if !is_number_type(of) => Vec::from_iter(survey.date_note(column)),
             _ => survey.number_notes(column),
         };
         notes.extend(survey.missing_note(column));
@@ -99,9 +123,8 @@ impl Rule {
             (_, Cell::Null) => Value::Null,
             (Self::Untyped | Self::Inferred(_), Cell::Boolean(value)) => Value::Integer(value.into()),
             (_, Cell::Boolean(value)) => Value::Text(value.to_string()),
-            // An integer beyond 64 bits stays text, so that no digit is lost.
             (Self::Untyped | Self::Inferred(_), Cell::Number(text)) => number_value(&text)
-                .filter(|value| matches!(value, Value::Integer(_)) || text.contains(['.', 'e', 'E']))
+                .filter(|_| Storage::of(&text) != Storage::Inexact)
                 .unwrap_or(Value::Text(text)),
             (_, Cell::Number(text)) | (Self::Verbatim | Self::Untyped, Cell::Text(text)) => Value::Text(text),
             (Self::Inferred(_) | Self::Typed { is_nullable: true, .. }, Cell::Text(text))
@@ -134,6 +157,8 @@ fn typed_text(text: &str, of: Type, notation: Notation, format: Format) -> Resul
         {
             Err(format!("{text:?} is not a plausible Unix time; write it as 2030-01-31 12:00:00"))
         }
+        Type::Timestamp | Type::Timestamptz if text.parse::<i64>().is_ok() => Ok(text.to_owned()),
+        Type::Date | Type::Timestamp | Type::Timestamptz => notation.iso(text, of),
         _ => Ok(text.to_owned()),
     }
 }
@@ -151,8 +176,12 @@ impl Target {
         if !is_number_type(of) {
             return self.declared.parse(text).map_err(|error| error.message);
         }
-        let notation =
-            Notation { mark: (!text.contains(',')).then_some(Mark::Point), is_forced: false, unit: None };
+        let notation = Notation {
+            mark: (!text.contains(',')).then_some(Mark::Point),
+            is_forced: false,
+            unit: None,
+            order: None,
+        };
         let plain = notation.plain(text)?;
         if matches!(of, Type::Int4 | Type::Int8) {
             // Spreadsheets may write an integer as `1.0` or `1e3`.

@@ -14,8 +14,8 @@ const SPACES: [char; 4] = [' ', '\u{a0}', '\u{2009}', '\u{202f}'];
 /// The ways in which statistics programs and spreadsheets mark a missing value, in lower case.
 const MISSING: &str = "n/a na n.a. #n/a <na> null #null! (null) \\n none nil nan - -- – — ? . .. ... : \
     #div/0! #value! #ref! #num! #name?";
-/// A float keeps 15 to 17 digits, and programs print up to this many of them.
-const MAX_FLOAT_DIGITS: usize = 18;
+/// A `numeric` column stores any fraction with this many digits exactly.
+const MAX_EXACT_DIGITS: usize = 15;
 
 /// The character between a number's whole part and its fraction.
 #[derive(Clone, Copy, PartialEq, Deserialize, JsonSchema)]
@@ -177,10 +177,14 @@ impl<'a> Number<'a> {
         }
     }
 
-    /// Whether it is more likely a code than a quantity: `007`, or an IP address.
+    /// Whether it is more likely a code than a quantity: `007`, `12E3`, or an IP address. Programs print an
+    /// exponent with a sign, or after a fraction.
     pub fn is_identifier(&self) -> bool {
         let is_address = || self.body.len() >= 13 && self.body.parse::<std::net::Ipv4Addr>().is_ok();
-        matches!(self.body.as_bytes(), [b'0', b'0'..=b'9', ..]) || is_address()
+        let exponent = self.body.split_once(['e', 'E']);
+        matches!(self.body.as_bytes(), [b'0', b'0'..=b'9', ..])
+            || exponent.is_some_and(|(before, after)| is_digits(before) && is_digits(after))
+            || is_address()
     }
 
     /// Whether it may be a telephone number or the like.
@@ -195,9 +199,18 @@ pub enum Storage {
     Integer,
     /// An integer that a float may round.
     LargeInteger,
-    Real,
-    /// Neither an integer nor a float keeps its digits.
+    /// A fraction that `numeric` stores exactly.
+    Decimal,
+    /// A float as programs print it: with an exponent, or with more digits than `numeric` stores.
+    Float,
+    /// No type keeps its digits.
     Inexact,
+}
+
+/// The digits from the first to the last that is not zero, without the exponent.
+fn significant_digits(number: &str) -> String {
+    let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
+    mantissa.trim_matches(['-', '0', '.']).chars().filter(char::is_ascii_digit).collect()
 }
 
 impl Storage {
@@ -211,13 +224,24 @@ impl Storage {
                 Err(_) => Self::Inexact,
             };
         }
-        let mantissa = unsigned.split(['e', 'E']).next().unwrap_or_default();
-        let digits = mantissa.trim_matches(['0', '.']).bytes().filter(u8::is_ascii_digit).count();
-        let is_in_range = digits == 0 || plain.parse().is_ok_and(|real: f64| real.is_finite() && real != 0.0);
-        // An exponent shows that a program has printed a float.
-        match is_in_range && (digits <= MAX_FLOAT_DIGITS || mantissa.len() < unsigned.len()) {
-            true => Self::Real,
-            false => Self::Inexact,
+
+        let is_short = unsigned.len() <= MAX_EXACT_DIGITS;
+        let is_fraction = !unsigned.contains(char::is_alphabetic);
+        if is_fraction && is_short {
+            return Self::Decimal;
+        }
+
+        let digits = significant_digits(plain);
+        let real: f64 = plain.parse().unwrap_or(f64::NAN);
+        let prints_alike = |printed: String| significant_digits(&printed) == digits;
+        // No float has more significant digits than this, and formatting limits its precision.
+        let precision = digits.len().clamp(1, 800) - 1;
+        if !prints_alike(format!("{real:e}")) && !prints_alike(format!("{real:.precision$e}")) {
+            Self::Inexact
+        } else if is_fraction && digits.len() <= MAX_EXACT_DIGITS && plain.len() < 300 {
+            Self::Decimal
+        } else {
+            Self::Float
         }
     }
 }

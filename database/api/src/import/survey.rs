@@ -1,14 +1,22 @@
-//! The first pass over a file. It finds out which columns hold numbers, and how they are written.
+//! The first pass over a file. It finds out which columns hold numbers or dates, and how they are written.
 //!
 //! Every guess that could change a value produces a note that names the column. A value that stays ambiguous
-//! is never read as a number.
+//! is never converted.
 
+mod dates;
+mod scales;
+
+use super::date::{Moment, Order, is_iso, is_year};
 use super::number::{Mark, Number, Storage, is_missing};
-use crate::table_file::{Cell, Format, TableFile};
+use crate::table_file::{Cell, TableFile};
+use dates::Dates;
+use scales::Scales;
 use std::collections::BTreeMap;
 use stead_database::Error;
 
-pub const CHOOSE_MARK: &str = "set the decimal option to point or comma";
+pub const CHOOSE_MARK: &str = "pass --decimal point or --decimal comma";
+/// The distinct numbers that the columns of a file remember together.
+const MAX_COMPARED_NUMBERS: usize = 1 << 20;
 /// A column stays text without a note if fewer than one in this many values look like numbers.
 const NUMBER_SHARE: u64 = 5;
 /// The labels of a last row that sums up the others.
@@ -27,6 +35,10 @@ impl Example {
 
     fn describe(&self) -> Option<String> {
         self.0.as_ref().map(|(line, text)| format!("{text:?} in line {line}"))
+    }
+
+    fn because(&self, reason: &str) -> Option<String> {
+        self.describe().map(|example| format!("{example} {reason}"))
     }
 }
 
@@ -56,6 +68,12 @@ struct Profile {
     without_unit: Example,
     has_negative: bool,
     has_fraction: bool,
+    has_float: bool,
+    booleans: u64,
+    boolean: Example,
+    /// By [`Mark`], because the mark is known only at the end.
+    scales: [Scales; 2],
+    dates: Dates,
 }
 
 /// The only mark for which `is_present` holds.
@@ -70,7 +88,7 @@ fn is_quantity(text: &str) -> bool {
 }
 
 impl Profile {
-    fn observe_text(&mut self, line: u64, text: &str, forced: Option<Mark>) -> bool {
+    fn observe_text(&mut self, line: u64, text: &str, forced: Option<Mark>, limit: usize) -> bool {
         if text.trim().is_empty() {
             return false;
         }
@@ -79,6 +97,8 @@ impl Profile {
             self.missing_marker.offer(true, line, text);
             return false;
         }
+        self.dates.observe(line, text);
+
         let number = Number::parse(text);
         let Some(number) = number.filter(|number| forced.is_none_or(|mark| number.reading(mark).is_some()))
         else {
@@ -90,6 +110,10 @@ impl Profile {
         for mark in [Mark::Point, Mark::Comma] {
             self.evidence[mark as usize].offer(number.evidence() == Some(mark), line, text);
             self.ambiguous[mark as usize].offer(number.ambiguous_separator() == Some(mark), line, text);
+            // A value with a unit is an amount, however it is padded.
+            if let Some(plain) = number.reading(mark).filter(|_| number.unit.is_none()) {
+                self.scales[mark as usize].observe(line, plain, text, limit);
+            }
         }
         self.identifier.offer(number.is_identifier(), line, text);
         self.plus.offer(number.has_plus && number.unit.is_none(), line, text);
@@ -106,7 +130,8 @@ impl Profile {
     fn observe_number(&mut self, line: u64, plain: &str, text: &str) {
         let storage = Storage::of(plain);
         self.numbers += 1;
-        self.has_fraction |= storage == Storage::Real;
+        self.has_fraction |= matches!(storage, Storage::Decimal | Storage::Float);
+        self.has_float |= storage == Storage::Float;
         self.inexact.offer(storage == Storage::Inexact, line, text);
         self.large_integer.offer(storage == Storage::LargeInteger, line, text);
     }
@@ -124,7 +149,7 @@ impl Profile {
     }
 }
 
-/// The way in which a column writes numbers.
+/// The way in which a column writes numbers and dates.
 #[derive(Clone, Copy)]
 pub struct Notation {
     /// Decides ambiguous numbers. Without it, they are errors.
@@ -132,16 +157,21 @@ pub struct Notation {
     /// The caller has chosen `mark`, so it applies to every number.
     pub is_forced: bool,
     pub unit: Option<&'static str>,
+    /// Decides ambiguous dates. Without it, they are errors.
+    pub order: Option<Order>,
 }
 
 pub struct Survey {
     pub columns: Vec<String>,
     /// See [`TableFile::renamed`].
     pub renamed: BTreeMap<usize, String>,
+    /// See [`TableFile::title`].
+    pub title: Option<String>,
+    pub is_json: bool,
     profiles: Vec<Profile>,
-    format: Format,
     delimiter: u8,
     forced: Option<Mark>,
+    forced_order: Option<Order>,
     /// The mark on which all numeric columns agree.
     file_mark: Option<Mark>,
 }
@@ -159,23 +189,33 @@ fn swallows_rows(text: &str, delimiter: u8, column: usize, columns: usize) -> bo
 }
 
 impl Survey {
-    /// Reads the whole file. `forced` is the decimal mark that the caller has chosen.
-    pub fn read(mut file: TableFile, forced: Option<Mark>) -> Result<Self, Error> {
-        let (mut profiles, is_json) = (Vec::new(), file.format == Format::Jsonl);
+    /// Reads the whole file. The caller may have chosen the decimal mark and the order of dates.
+    pub fn read(
+        mut file: TableFile,
+        forced: Option<Mark>,
+        forced_order: Option<Order>,
+    ) -> Result<Self, Error> {
+        let mut profiles = Vec::new();
+        let is_json = file.is_json;
         while let Some((line, cells)) = file.next_row()? {
             profiles.resize_with(file.columns.len(), Profile::default);
+            let limit = MAX_COMPARED_NUMBERS / file.columns.len().max(1);
             for (column, cell) in cells {
                 let profile: &mut Profile = &mut profiles[column];
                 profile.total = Example::default();
                 match cell {
                     Cell::Null => {}
-                    Cell::Boolean(_) => profile.numbers += 1,
+                    Cell::Boolean(value) => {
+                        profile.numbers += 1;
+                        profile.booleans += 1;
+                        profile.boolean.offer(true, line, if value { "true" } else { "false" });
+                    }
                     Cell::Number(text) => profile.observe_number(line, &text, &text),
                     Cell::Text(text) => {
                         let label = text.trim().trim_end_matches(':');
                         let is_total = TOTALS.iter().any(|total| total.eq_ignore_ascii_case(label));
                         profile.total.offer(is_total && !is_json, line, &text);
-                        let is_number = profile.observe_text(line, &text, forced);
+                        let is_number = profile.observe_text(line, &text, forced, limit);
                         profile.json_string.offer(is_json && is_number, line, &text);
                         profile.json_string.offer(is_json && text.trim().is_empty(), line, &text);
                         let swallows =
@@ -192,9 +232,11 @@ impl Survey {
             columns: file.columns,
             renamed: file.renamed,
             profiles,
-            format: file.format,
+            title: file.title,
+            is_json,
             delimiter: file.delimiter,
             forced,
+            forced_order,
             file_mark,
         })
     }
@@ -219,15 +261,19 @@ impl Survey {
                 _ => self.file_mark,
             }
         };
-        Notation { mark: self.forced.or_else(detect), is_forced: self.forced.is_some(), unit: profile.unit }
+        Notation {
+            mark: self.forced.or_else(detect),
+            is_forced: self.forced.is_some(),
+            unit: profile.unit,
+            order: self.forced_order.or(profile.dates.order()),
+        }
     }
 
     /// The reason why a column that has numbers cannot be stored as numbers.
     fn obstacle(&self, column: usize) -> Option<String> {
         let (profile, notation) = (&self.profiles[column], self.notation(column));
-        let because = |applies: bool, example: &Example, reason: &str| {
-            example.describe().filter(|_| applies).map(|example| format!("{example} {reason}"))
-        };
+        let because =
+            |applies: bool, example: &Example, reason: &str| example.because(reason).filter(|_| applies);
         let is_signed = profile.has_negative || profile.has_fraction;
         let ambiguous = profile.first_ambiguous().filter(|_| notation.mark.is_none());
         because(true, &profile.other, "is not a number")
@@ -235,10 +281,12 @@ impl Survey {
             .or_else(|| because(!is_signed, &profile.plus, "looks like a telephone number"))
             .or_else(|| because(true, &profile.json_string, "is a JSON string"))
             .or_else(|| because(true, &profile.inexact, "cannot be stored exactly"))
-            .or_else(|| because(self.has_fraction(column), &profile.large_integer, "does not fit a float"))
+            .or_else(|| because(profile.has_float, &profile.large_integer, "does not fit a float"))
+            .or_else(|| because(profile.booleans < profile.numbers, &profile.boolean, "is not a number"))
             .or_else(|| because(true, &profile.other_unit, "has another unit than the values before it"))
             .or_else(|| because(profile.unit == Some("%"), &profile.without_unit, "is not a percentage"))
             .or_else(|| ambiguous.map(|example| format!("{example} is ambiguous; {CHOOSE_MARK}")))
+            .or_else(|| profile.scales[notation.mark.unwrap_or(Mark::Point) as usize].obstacle())
     }
 
     fn has_fraction(&self, column: usize) -> bool {
@@ -246,21 +294,57 @@ impl Survey {
         profile.has_fraction || self.notation(column).mark.is_some_and(|mark| profile.is_ambiguous_with(mark))
     }
 
-    /// The narrowest type that fits all values.
+    /// The narrowest type that fits all values. `NUMERIC` has no scale, so that no later value is rounded.
     pub fn infer(&self, column: usize) -> &'static str {
-        match self.profiles[column].numbers == 0 || self.obstacle(column).is_some() {
-            true => "TEXT",
-            false if self.has_fraction(column) => "REAL",
-            false => "INTEGER",
+        let profile = &self.profiles[column];
+        match self.obstacle(column) {
+            _ if profile.numbers == 0 => {
+                profile.dates.column_type(self.notation(column).order).unwrap_or("TEXT")
+            }
+            Some(_) => "TEXT",
+            None if profile.has_float => "REAL",
+            None if self.has_fraction(column) => "NUMERIC",
+            None => "INTEGER",
         }
     }
 
-    /// The note for a column that looks numeric, but is stored as text.
+    /// A name in the header that looks like the values below it, unless another name proves the header.
+    pub fn value_in_header(&self) -> Option<&str> {
+        let mut value = None;
+        for (column, (name, profile)) in self.columns.iter().zip(&self.profiles).enumerate() {
+            let is_value = if self.renamed.contains_key(&column) {
+                continue;
+            } else if profile.numbers > 0 && profile.others == 0 {
+                // Tables often have a column for each year.
+                Number::parse(name).is_some() && !is_year(name)
+            } else if profile.others > 0 && profile.dates.has_only_dates() {
+                is_iso(name) || Moment::parse(name).is_some()
+            } else {
+                continue;
+            };
+
+            if is_value {
+                value = value.or(Some(name.as_str()));
+            } else if !is_year(name) && !is_missing(name) {
+                return None;
+            }
+        }
+        value
+    }
+
+    /// The note for a column that looks like numbers or dates, but is stored as text.
     pub fn text_note(&self, column: usize) -> Option<String> {
         let profile = &self.profiles[column];
-        let (numeric, all) = (profile.numbers + profile.quantities, profile.numbers + profile.others);
-        let obstacle = self.obstacle(column).filter(|_| numeric * NUMBER_SHARE >= all)?;
+        let numeric = profile.numbers + profile.quantities;
+        let all = profile.numbers + profile.others;
+        let obstacle = self.obstacle(column).filter(|_| numeric * NUMBER_SHARE >= all);
+        let obstacle = obstacle.or_else(|| profile.dates.obstacle(self.notation(column).order))?;
         Some(format!("stored as text, because {obstacle}"))
+    }
+
+    /// The note for a column that is stored as dates.
+    pub fn date_note(&self, column: usize) -> Option<String> {
+        self.profiles[column].dates.note().filter(|_| self.forced_order.is_none())
     }
 
     /// The notes for a column that is stored as numbers.
@@ -268,15 +352,14 @@ impl Survey {
         let (profile, notation, usual) = (&self.profiles[column], self.notation(column), self.usual_mark());
         let mut notes = Vec::from_iter(profile.unit.map(|unit| format!("dropped the unit {unit}")));
         notes.extend(profile.spaces.describe().map(|example| format!("read {example} as one number")));
+        notes.extend(profile.identifier.because("looks like a code, but the table's column holds numbers"));
         if notation.is_forced {
             return notes;
         }
         let is_proven = notation.mark.is_some_and(|mark| profile.shows(mark));
         let is_usual = notation.mark == Some(usual)
             && !profile.is_ambiguous_with(usual.other())
-            && self
-                .file_mark
-                .map_or(self.delimiter == b',' || self.format == Format::Jsonl, |mark| mark == usual);
+            && self.file_mark.map_or(self.delimiter == b',' || self.is_json, |mark| mark == usual);
         let guess = match (profile.first_ambiguous(), notation.mark) {
             (Some(example), Some(mark)) if !is_proven && !is_usual => Some((example, mark)),
             _ if usual == Mark::Point => {
@@ -288,7 +371,7 @@ impl Survey {
             let (name, other) = (mark.name(), mark.other().name());
             format!(
                 "read {example} with a {name} as the decimal mark; \
-                 if that is wrong, set the decimal option to {other}"
+                 if that is wrong, pass --decimal {other}"
             )
         }));
         notes

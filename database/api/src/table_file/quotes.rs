@@ -19,18 +19,6 @@ enum State {
     Closed,
 }
 
-/// Its message names the line.
-#[derive(Debug)]
-pub struct QuoteError(String);
-
-impl std::fmt::Display for QuoteError {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for QuoteError {}
-
 struct Scanner {
     delimiter: u8,
     is_padded: bool,
@@ -45,7 +33,7 @@ struct Scanner {
 impl Scanner {
     fn error(&self, problem: impl std::fmt::Display) -> std::io::Error {
         let advice = "put the whole field in quotes, and double each quote inside it";
-        std::io::Error::other(QuoteError(format!("line {}: {problem}; {advice}", self.opened)))
+        super::LineError(self.opened, format!("{problem}; {advice}")).into()
     }
 
     fn push(&mut self, byte: u8) -> std::io::Result<()> {
