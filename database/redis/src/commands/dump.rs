@@ -180,5 +180,6 @@ fn copy(store: &Store, args: &mut Args) -> Result {
     for sql in COPY_ROWS {
         store.execute(sql, (source.id, target.id))?;
     }
+    crate::ranks::update(store, &target, source.size)?;
     Ok(true.into())
 }

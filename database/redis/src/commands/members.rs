@@ -2,6 +2,7 @@
 
 use super::keys::Scan;
 use crate::args::Args;
+use crate::ranks::{self, Position};
 use crate::reply::{Reply, Result, format_double};
 use crate::store::{Key, Store, wrong_type};
 use bytes::Bytes;
@@ -28,6 +29,15 @@ pub fn put(store: &Store, key: &Key, name: &[u8], score: Option<f64>, value: Opt
     let sql = "INSERT INTO stead_redis_members (key_id, name, score, value) VALUES (?1, ?2, ?3, ?4)
         ON CONFLICT DO NOTHING";
     let added = store.execute(sql, (key.id, name, score, value))?;
+
+    if ranks::is_tracked(key) && (added == 1 || score.is_some()) {
+        // A new score moves the member.
+        if added == 0 {
+            record_removal(store, key, name)?;
+        }
+        ranks::record(key, Position::of(store.db.last_insert_rowid(), name, score), 1);
+    }
+
     if added == 0 && key.kind != "set" {
         let sql = "UPDATE stead_redis_members SET score = ?3, value = ?4 WHERE key_id = ?1 AND name = ?2";
         store.execute(sql, (key.id, name, score, value))?;
@@ -38,8 +48,24 @@ pub fn put(store: &Store, key: &Key, name: &[u8], score: Option<f64>, value: Opt
 /// Removes members, and replies with their number.
 pub fn remove(store: &Store, key: &Key, names: impl IntoIterator<Item: AsRef<[u8]>>) -> Result {
     let sql = "DELETE FROM stead_redis_members WHERE key_id = ?1 AND name = ?2";
-    let removed = names.into_iter().map(|name| store.execute(sql, (key.id, name.as_ref())));
-    store.shrink(key, removed.sum::<Result<i64>>()?)
+    let mut removed = 0;
+    for name in names {
+        if ranks::is_tracked(key) {
+            record_removal(store, key, name.as_ref())?;
+        }
+        removed += store.execute(sql, (key.id, name.as_ref()))?;
+    }
+
+    store.shrink(key, removed)
+}
+
+/// Tells the rank index that a member leaves its position, if the member exists.
+fn record_removal(store: &Store, key: &Key, name: &[u8]) -> Result<()> {
+    let sql = "SELECT id, score FROM stead_redis_members WHERE key_id = ?1 AND name = ?2";
+    if let Some((id, score)) = store.row(sql, (key.id, name))? {
+        ranks::record(key, Position::of(id, name, score), -1);
+    }
+    Ok(())
 }
 
 pub fn delete(store: &Store, args: &mut Args, kind: &str) -> Result {
@@ -81,22 +107,35 @@ pub fn sample(store: &Store, key: &Key, count: i64) -> Result<Vec<Member>> {
     if count >= key.size || !key.exists() {
         return all(store, key);
     }
-    let (mut ranks, mut seen) = (Vec::new(), BTreeSet::new());
-    while (ranks.len() as u64) < count.unsigned_abs() {
+
+    // Each rank with its place in the reply.
+    let mut picks = Vec::new();
+    let mut seen = BTreeSet::new();
+    while (picks.len() as u64) < count.unsigned_abs() {
         let rank = store.random(key.size)?;
         if count < 0 || seen.insert(rank) {
             store.charge(0)?;
-            ranks.push((rank, ranks.len()));
+            picks.push((rank, picks.len()));
         }
     }
-    // One pass over the index finds all ranks.
-    ranks.sort_unstable();
-    let sql = "SELECT id, name, score, value FROM stead_redis_members WHERE key_id = ?1 AND id >= ?2
-        ORDER BY id LIMIT 1 OFFSET ?3";
-    let (mut members, mut previous) = (vec![Member::default(); ranks.len()], (0, 0));
-    for (rank, slot) in ranks {
-        for (id, name, score, value) in store.rows(sql, (key.id, previous.0, rank - previous.1))? {
-            (members[slot], previous) = ((name, score, value), (id, rank));
+    picks.sort_unstable();
+
+    let tree = ranks::open(store, key)?;
+    let sql = tree.members_query("id, name, score, value", 1);
+    let mut members = vec![Member::default(); picks.len()];
+    let mut previous = Position::FIRST;
+    let mut previous_rank = 0;
+    for (rank, slot) in picks {
+        // Continuing from the previous pick keeps a large sample, or one without an index, to a single pass.
+        let (start, skip) = match rank - previous_rank {
+            distance if distance > ranks::MAX_SKIP && tree.exists() => tree.seek(rank)?,
+            distance => (previous.clone(), distance),
+        };
+        let rows: Vec<(i64, Vec<u8>, _, _)> = store.rows(&sql, (key.id, start.score, &start.name, skip))?;
+        for (id, name, score, value) in rows {
+            previous = Position::of(id, &name, score);
+            previous_rank = rank;
+            members[slot] = (name, score, value);
         }
     }
     Ok(members)

@@ -1,13 +1,14 @@
 //! Sorted sets.
 
 use super::members::{self, Combination};
-use super::{Command, MultiPop, Span, direction, read, write};
+use super::sorted_range::{By, Range, Scored};
+use super::{Command, MultiPop, read, write};
 use crate::args::{Args, SYNTAX, float};
+use crate::ranks::{self, Position};
 use crate::reply::{Reply, Result, fail, replies};
 use crate::store::{Key, Store};
 use crate::waiters::Wanted;
 use bytes::Bytes;
-use stead_database::Value;
 
 const ZSET: &str = "zset";
 
@@ -50,96 +51,6 @@ pub const COMMANDS: &[Command] = &[
     read("zscan", -3, |store, args| members::scan(store, args, ZSET)),
     read("zrandmember", -2, |store, args| members::random(store, args, ZSET, Some("withscores"))),
 ];
-
-type Scored = (Vec<u8>, f64);
-
-#[derive(Clone, Copy, PartialEq)]
-enum By {
-    Rank,
-    Score,
-    Name,
-}
-
-/// A range of members, as an SQL condition on the parameters 2 and 3.
-struct Range {
-    condition: &'static str,
-    low: Value,
-    high: Value,
-    ranks: Option<(i64, i64)>,
-    /// The offset and count of a LIMIT option.
-    limit: (i64, i64),
-}
-
-impl Range {
-    fn scores(low: f64, high: f64) -> Self {
-        let (low, high) = (Value::Real(low), Value::Real(high));
-        Self { condition: "score >= ?2 AND score <= ?3", low, high, ranks: None, limit: (0, -1) }
-    }
-
-    fn ranks(start: i64, stop: i64) -> Self {
-        Self { ranks: Some((start, stop)), ..Self::scores(f64::NEG_INFINITY, f64::INFINITY) }
-    }
-
-    fn parse(by: By, low: &[u8], high: &[u8]) -> Result<Self> {
-        let rank = |text| crate::args::integer(text).ok_or(crate::args::NOT_INTEGER);
-        // Excluding the infinity at the far end leaves nothing. SQLite binds NaN as NULL, which matches no row.
-        let score = |text: &[u8], step: fn(f64) -> f64| match text.strip_prefix(b"(") {
-            Some(text) => float(text).map(|score| if step(score) == score { f64::NAN } else { step(score) }),
-            None => float(text),
-        };
-        // The lower bound is inclusive and the upper bound exclusive. A zero byte makes the next possible name.
-        let name = |text: &[u8], successor: u8| match text {
-            b"-" => Ok(Value::Blob(Vec::new())),
-            b"+" => Ok(Value::Null),
-            [first, name @ ..] if *first == successor => Ok(Value::Blob([name, &[0]].concat())),
-            [b'(' | b'[', name @ ..] => Ok(Value::Blob(name.to_vec())),
-            _ => fail("min or max not valid string range item"),
-        };
-        Ok(match by {
-            By::Rank => Self::ranks(rank(low)?, rank(high)?),
-            By::Score => Self::scores(score(low, f64::next_up)?, score(high, f64::next_down)?),
-            By::Name => {
-                let (low, high) = (name(low, b'(')?, name(high, b'[')?);
-                let condition = match high {
-                    Value::Null => "name >= ?2 AND ?3 IS NULL",
-                    _ => "name >= ?2 AND name < ?3",
-                };
-                Self { condition, low, high, ranks: None, limit: (0, -1) }
-            }
-        })
-    }
-
-    fn query(&self, columns: &str, descending: bool) -> String {
-        let (condition, direction) = (self.condition, direction(descending));
-        let score =
-            if condition.starts_with("score") { format!("score {direction},") } else { String::new() };
-        format!(
-            "SELECT {columns} FROM stead_redis_members WHERE key_id = ?1 AND {condition}
-                ORDER BY {score} name {direction} LIMIT ?4 + 0 OFFSET ?5"
-        )
-    }
-
-    fn span(&self, key: &Key) -> Span {
-        match (self.ranks, self.limit) {
-            (Some((start, stop)), _) => Span::new(key.size, start, stop),
-            (None, (offset, count)) => Span { offset, count: if offset < 0 { 0 } else { count } },
-        }
-    }
-
-    fn load(&self, store: &Store, key: &Key, descending: bool) -> Result<Vec<Scored>> {
-        let span = self.span(key);
-        let load = |offset, descending| {
-            store.rows(
-                &self.query("name, score", descending),
-                (key.id, &self.low, &self.high, span.count, offset),
-            )
-        };
-        match self.ranks {
-            Some(_) => span.load(key.size, descending, load),
-            None => load(span.offset, descending),
-        }
-    }
-}
 
 pub fn add(store: &Store, args: &mut Args) -> Result {
     let (name, mut options) = (args.bytes()?, [false; 6]);
@@ -194,16 +105,15 @@ fn rank(store: &Store, args: &mut Args, descending: bool) -> Result {
     let Some(score) = members::score(store, &key, member)? else {
         return Ok(if with_score { Reply::NilArray } else { Reply::Nil });
     };
-    let sql = "SELECT count(*) FROM stead_redis_members WHERE key_id = ?1 AND score <= ?2 AND (score < ?2 OR name < ?3)";
-    let below = store.number(sql, (key.id, score, &member[..]))?;
+
+    let below = ranks::open(store, &key)?.rank(&Position { score, name: member.to_vec() })?;
     let rank = if descending { key.size - 1 - below } else { below };
     Ok(if with_score { Reply::Array(replies![rank, score]) } else { rank.into() })
 }
 
 fn count(store: &Store, args: &mut Args, by: By) -> Result {
     let (name, range) = (args.bytes()?, Range::parse(by, args.bytes()?, args.bytes()?)?);
-    let sql = format!("SELECT count(*) FROM stead_redis_members WHERE key_id = ?1 AND {}", range.condition);
-    Ok(store.number(&sql, (store.get(name, ZSET)?.id, range.low, range.high))?.into())
+    Ok(range.count(store, &store.get(name, ZSET)?)?.into())
 }
 
 /// The first argument of a command that stores its result.
@@ -242,21 +152,19 @@ fn range(store: &Store, args: &mut Args, mut by: By, mut descending: bool) -> Re
         return fail(SYNTAX);
     }
     let (low, high) = if descending && by != By::Rank { (second, first) } else { (first, second) };
-    let range = Range { limit, ..Range::parse(by, low, high)? };
+    let range = Range::parse(by, low, high)?.limited(limit);
     deliver(store, range.load(store, &store.get(name, ZSET)?, descending)?, destination, with_scores)
 }
 
 fn remove_range(store: &Store, args: &mut Args, by: By) -> Result {
     let (name, range) = (args.bytes()?, Range::parse(by, args.bytes()?, args.bytes()?)?);
     let key = store.get(name, ZSET)?;
-    let sql = format!("DELETE FROM stead_redis_members WHERE id IN ({})", range.query("id", false));
-    let span = range.span(&key);
-    store.shrink(&key, store.execute(&sql, (key.id, range.low, range.high, span.count, span.offset))?)
+    store.shrink(&key, range.delete(store, &key)?)
 }
 
 fn take(store: &Store, key: &Key, count: i64, descending: bool) -> Result<Vec<Reply>> {
     let all = Range::scores(f64::NEG_INFINITY, f64::INFINITY);
-    let popped = Range { limit: (0, count), ..all }.load(store, key, descending)?;
+    let popped = all.limited((0, count)).load(store, key, descending)?;
     members::remove(store, key, popped.iter().map(|(name, _)| name))?;
     Ok(flatten(popped))
 }
