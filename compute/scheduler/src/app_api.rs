@@ -96,9 +96,9 @@ pub(crate) fn routes() -> [Endpoint<Scope>; 16] {
         post("/api/v1/apps/{name}/operations", tag, "Starts a one-off command or a copy, and returns the session", operate).takes::<OperationRequest>().json::<String>(),
         get("/api/v1/apps/{name}/stats", tag, "Measures the instances", stats).json::<AppStats>(),
         get("/api/v1/apps/{name}/images", tag, "Compares the deployed images with their tags", images).json::<Vec<ImageStatus>>(),
-        post("/api/v1/apps/{name}/redeploy", tag, "Deploys the current secrets with the same images", redeploy)
+        post("/api/v1/apps/{name}/redeploy", tag, "Deploys the current secrets with the same images", refresh::<true>)
             .query::<UpdateQuery>().json::<WorkloadInfo>(),
-        post("/api/v1/apps/{name}/update", tag, "Deploys the current images and secrets", update)
+        post("/api/v1/apps/{name}/update", tag, "Deploys the current images and secrets", refresh::<false>)
             .query::<UpdateQuery>().json::<WorkloadInfo>(),
     ]
 }
@@ -204,25 +204,14 @@ async fn images(
     scope.scheduler()?.image_reports(&caller, &scope.workload(&name)?).await.map(Json).map_err(refusal)
 }
 
-async fn update(
+/// Each value of `KEEPS_IMAGES` has its own route, because a node that ignored an option would pull new images.
+async fn refresh<const KEEPS_IMAGES: bool>(
     State(scope): State<Scope>,
     Extension(caller): Extension<Caller>,
     Path(name): Name,
     Query(query): Query<UpdateQuery>,
 ) -> Reply<WorkloadInfo> {
     let scheduler = scope.scheduler()?;
-    scheduler.refresh(&caller, &name, query.allow_unmounted, false).await.map_err(refusal)?;
-    scheduler.info(Kind::App, &name).await
-}
-
-/// This is not an option of [`update`], because a node that ignored the option would pull new images.
-async fn redeploy(
-    State(scope): State<Scope>,
-    Extension(caller): Extension<Caller>,
-    Path(name): Name,
-    Query(query): Query<UpdateQuery>,
-) -> Reply<WorkloadInfo> {
-    let scheduler = scope.scheduler()?;
-    scheduler.refresh(&caller, &name, query.allow_unmounted, true).await.map_err(refusal)?;
+    scheduler.refresh(&caller, &name, query.allow_unmounted, KEEPS_IMAGES).await.map_err(refusal)?;
     scheduler.info(Kind::App, &name).await
 }

@@ -1,6 +1,6 @@
 //! The catalogue file: a JSON object that has one entry for each template.
 
-use super::{legacy, plain};
+use super::{plain, url_variables};
 use crate::document::Result;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::{Deserialize, Serialize};
@@ -40,7 +40,8 @@ pub struct Entry {
     /// Its images run only on amd64.
     pub is_amd64_only: bool,
     /// The catalogue has one kind of variable for both host names and URLs.
-    pub is_legacy: bool,
+    #[serde(rename = "is_legacy")]
+    pub lacks_url_variables: bool,
     /// The Compose file.
     pub compose: String,
     /// The reason that the entry is unusable.
@@ -61,8 +62,8 @@ pub fn parse_catalogue(json: &[u8]) -> Result<Vec<Entry>> {
     }
 
     let mut entries = Vec::from_iter(all.iter().map(|(name, json)| entry(name, json.get())));
-    let is_legacy = !entries.iter().any(|entry| legacy::has_url_variable(&entry.compose));
-    entries.iter_mut().for_each(|entry| entry.is_legacy = is_legacy);
+    let lacks_url_variables = !entries.iter().any(|entry| url_variables::has_url_variable(&entry.compose));
+    entries.iter_mut().for_each(|entry| entry.lacks_url_variables = lacks_url_variables);
     entries.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(entries)
 }
@@ -93,7 +94,7 @@ fn entry(name: &str, json: &str) -> Entry {
         is_outdated: fields["outdated"] == true,
         port: port(&fields["port"]),
         is_amd64_only: fields["amd_only"] == true,
-        is_legacy: false,
+        lacks_url_variables: false,
         problem: compose.as_ref().err().cloned(),
         compose: compose.unwrap_or_default(),
     }

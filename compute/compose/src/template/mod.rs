@@ -7,11 +7,11 @@
 mod addresses;
 mod catalogue;
 mod generator;
-mod legacy;
 mod services;
 mod storage;
 #[cfg(test)]
 mod tests;
+mod url_variables;
 mod variables;
 
 pub use catalogue::{Entry, MAX_CATALOGUE_BYTES, MAX_TEMPLATES, parse_catalogue};
@@ -108,8 +108,8 @@ impl Template {
         if let Some(problem) = &entry.problem {
             return Err(problem.clone());
         }
-        let (text, has_guessed) = match entry.is_legacy {
-            true => legacy::restore(&entry.compose),
+        let (text, has_guessed) = match entry.lacks_url_variables {
+            true => url_variables::restore(&entry.compose),
             false => (entry.compose.clone(), false),
         };
 
@@ -226,7 +226,7 @@ impl Template {
         services::complete(deployment, &values.shared);
         let urls = self.addresses.route(deployment, inputs)?;
         warnings.extend(services::close_needless_ports(deployment));
-        warnings.extend(self.has_guessed.then(|| legacy::GUESSED.to_owned()));
+        warnings.extend(self.has_guessed.then(|| url_variables::GUESSED.to_owned()));
 
         for one in deployment.services.values_mut().filter(|_| self.is_amd64_only) {
             one.service.needs.architectures = ["amd64".to_owned()].into();
@@ -255,7 +255,7 @@ impl<'a> Inputs<'a> {
 pub fn fuzz(input: &[u8]) {
     let compose = String::from_utf8_lossy(input).into_owned();
     let mut entries = parse_catalogue(input).unwrap_or_default();
-    entries.push(Entry { compose, is_legacy: input.len().is_multiple_of(2), ..Entry::default() });
+    entries.push(Entry { compose, lacks_url_variables: input.len().is_multiple_of(2), ..Entry::default() });
 
     for template in entries.iter().filter_map(|entry| Template::parse(entry).ok()) {
         let mut generated = Variables::new();

@@ -157,7 +157,7 @@ fn a_copied_declaration_routes_to_the_service_that_it_names() {
 }
 
 #[test]
-fn a_legacy_catalogue_gets_its_urls_back() {
+fn a_catalogue_of_host_variables_gets_its_urls_back() {
     let cases = [
         ("BASE_URL=${SERVICE_FQDN_A}", "BASE_URL=${SERVICE_URL_A}"),
         ("CORE_SERVICE_FQDN=x", "CORE_SERVICE_URL=x"),
@@ -166,7 +166,7 @@ fn a_legacy_catalogue_gets_its_urls_back() {
         ("APP_HOST=${APP_HOST:-$SERVICE_FQDN_A}", "APP_HOST=${APP_HOST:-$SERVICE_FQDN_A}"),
     ];
     for (text, expected) in cases {
-        assert_eq!(legacy::restore(text), (expected.to_owned(), text.starts_with("APP_HOST")));
+        assert_eq!(url_variables::restore(text), (expected.to_owned(), text.starts_with("APP_HOST")));
     }
 }
 

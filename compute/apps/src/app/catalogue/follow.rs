@@ -49,13 +49,15 @@ pub fn apply(config: &mut Value, wanted: &SignInClient) {
 }
 
 /// Updates an app's client, if it exists and its revision's settings have changed since they were applied.
-pub async fn update_client(client: &Client, app: &str) -> Result<(), Failure> {
+/// `list` is the provider's list of clients.
+pub async fn update_client(client: &Client, list: &Value, app: &str) -> Result<(), Failure> {
+    let id = client_id(app);
+    let Some(mut config) = find(list, &id) else { return Ok(()) };
+
     let current = record::fetch(client, app).await?;
     let Some(mut wanted) = current.installation.and_then(|one| one.client) else { return Ok(()) };
     wanted.disabled &= !current.requires_sign_in;
 
-    let id = client_id(app);
-    let Some(mut config) = find(&client.get::<Value>(url()).await?, &id) else { return Ok(()) };
     if config["applied"] != digest(&wanted) {
         apply(&mut config, &wanted);
         save(client, Method::PUT, &id, &config, false).await?;
@@ -71,11 +73,11 @@ async fn pass(
 ) -> Result<(), Failure> {
     let state = scheduler.snapshot()?;
     let apps = scheduler.installed_apps(&state)?;
-    if host.registry().is_running("oidc") {
+    if host.registry().is_running("oidc") && apps != *seen {
+        let client = scheduler.client_for(&Caller::new(Identity::local(host.name()), Default::default()))?;
+        let list = client.get(url()).await?;
         for app in apps.iter().filter(|app| !seen.contains(app)) {
-            let client =
-                scheduler.client_for(&Caller::new(Identity::local(host.name()), Default::default()))?;
-            if let Err(failure) = update_client(&client, &app.0).await {
+            if let Err(failure) = update_client(&client, &list, &app.0).await {
                 tracing::warn!(app = app.0, error = failure.message, "cannot update an app's OIDC client");
             }
         }

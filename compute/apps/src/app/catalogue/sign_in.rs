@@ -228,7 +228,9 @@ impl<'a> SignIn<'a> {
     /// The node does this too, but only after the command may have ended.
     async fn follow(&self) -> Result<(), Failure> {
         match self.has_provider && self.addresses.is_some() {
-            true => follow::update_client(self.client, &self.app).await,
+            true => {
+                follow::update_client(self.client, &self.client.get(follow::url()).await?, &self.app).await
+            }
             false => Ok(()),
         }
     }

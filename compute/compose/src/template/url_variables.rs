@@ -1,4 +1,4 @@
-//! Restores the URL variables of a legacy catalogue.
+//! Restores the URL variables of a catalogue that has only host variables.
 //!
 //! Coolify derives `service-templates.json` from its current catalogue by renaming every `SERVICE_URL` to
 //! `SERVICE_FQDN`. Most references in that file therefore need a URL, and only their context tells which.
