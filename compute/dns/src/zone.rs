@@ -60,14 +60,7 @@ pub fn with_id(label: &str, node: &NodeId) -> String {
 }
 
 fn labels(members: &[Member]) -> BTreeMap<NodeId, String> {
-    let label = |member: &Member| {
-        let first = member.name.split('.').next().unwrap_or_default();
-        let label = first.replace(|c: char| !c.is_ascii_alphanumeric(), "-");
-        match format!("{label:.63}").trim_matches('-') {
-            "" => member.id.short().to_owned(),
-            label => label.to_ascii_lowercase(),
-        }
-    };
+    let label = |member: &Member| stead_scheduler::node_label(&member.id, &member.name);
     let all: Vec<String> = members.iter().map(label).collect();
     let unique = |(member, label): (&Member, &String)| {
         let is_taken = label == S3_LABEL || all.iter().filter(|other| *other == label).count() > 1;

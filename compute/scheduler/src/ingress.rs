@@ -3,6 +3,7 @@
 use crate::service::require_administrator;
 use crate::{Scheduler, Snapshot};
 use serde::{Deserialize, Serialize};
+use stead_event::NodeId;
 use stead_module::auth::{Caller, Permission};
 use stead_module::net::client::TcpEndpoint;
 use stead_module::{Failure, codes};
@@ -69,17 +70,38 @@ fn locations<'a>(services: impl Iterator<Item = &'a Service>) -> Vec<Location> {
     routes.map(|route| route.location.clone()).collect()
 }
 
-/// Whether the cluster's DNS leads a name to the ingress even if no app has it.
-fn is_app_name(host: &str, cluster: &str) -> bool {
-    let labels = host.strip_suffix(cluster).and_then(|rest| rest.strip_suffix('.'));
-    labels.is_some_and(|labels| labels.rsplit('.').next() != Some("s3"))
+/// A node's DNS label, unless another node has the same. Such a node's label ends with its short id instead.
+pub fn node_label(node: &NodeId, name: &str) -> String {
+    let first = name.split('.').next().unwrap_or_default();
+    let label = first.replace(|c: char| !c.is_ascii_alphanumeric(), "-");
+    match format!("{label:.63}").trim_matches('-') {
+        "" => node.short().to_owned(),
+        label => label.to_ascii_lowercase(),
+    }
 }
 
 impl Scheduler {
+    /// Whether the cluster's DNS leads a name to the ingress even if no app has it.
+    fn is_app_name(&self, host: &str, cluster_name: &str) -> bool {
+        let Some(labels) = host.strip_suffix(cluster_name).and_then(|rest| rest.strip_suffix('.')) else {
+            return false;
+        };
+
+        let cluster = self.host.cluster();
+        let mut nodes =
+            cluster.peer_ids().into_iter().map(|(node, _)| node).chain([self.host.context().node.clone()]);
+        let is_node = nodes.any(|node| {
+            labels == node_label(&node, &cluster.display_name(&node))
+                || labels.ends_with(&format!("-{}", node.short()))
+        });
+        !is_node && labels.rsplit('.').next() != Some("s3")
+    }
+
     /// The cluster's DNS answers for every host name of a workload, so taking another domain's name redirects it.
     fn authorize_host(&self, caller: &Caller, host: &str) -> Result<(), Failure> {
         let host = host.to_ascii_lowercase();
-        let is_free = self.host.registry().cluster_name().is_some_and(|cluster| is_app_name(&host, &cluster));
+        let is_free =
+            self.host.registry().cluster_name().is_some_and(|cluster| self.is_app_name(&host, &cluster));
         if is_free || Permission::Action(CLAIM_NAME, &host).allows(&caller.identity) {
             return Ok(());
         }

@@ -53,7 +53,7 @@ pub use dns_transport::{Transport, exchange, read_message, write_message};
 pub use driver::{Driver, Launch, missing_programs, required_programs};
 pub use hold::access as hold_access;
 pub use homes::mount_points;
-pub use ingress::LanRoutes;
+pub use ingress::{LanRoutes, node_label};
 pub use moves::{AppMove, move_app};
 pub use service::{Scheduler, Snapshot};
 pub use sources::api::{CurrentInstallation, client_id};

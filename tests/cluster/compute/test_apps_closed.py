@@ -160,6 +160,8 @@ def test_a_foreign_host_name_needs_a_grant_on_every_way_in(hosts, tmp_path):
 
     foreign = ["bank.example.org", "home.test", "a.s3.home.test", "myhome.test", "a.home.test.", "a.home.test.example.org"]
     assert {claim(host) for host in foreign} == {403}
+    (member,) = node.json("node", "list")["nodes"]
+    assert claim(f"{member['name']}.home.test") == 403
     assert {claim(host) for host in ("*.example.org", "*.home.test", "BANK.example.org")} == {400}
 
     # Once the app has given up a name, a rollback claims it anew.
