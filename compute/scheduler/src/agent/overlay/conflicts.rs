@@ -18,6 +18,8 @@ const READ_INTERVAL: Duration = Duration::from_secs(1);
 /// Stands for any host on the internet. Nothing is sent to it.
 const INTERNET: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
 
+const PUBLISHED: &str = "traffic to published ports";
+
 /// An interface, and an address behind it.
 #[derive(Clone, Copy)]
 struct Side<'a>(&'a str, Ipv4Addr);
@@ -169,9 +171,10 @@ impl Agent {
         let mut ports =
             snapshot.active().flat_map(Workload::services).flat_map(|(_, service)| &service.ports);
         let port = ports.find(|port| !port.address.is_some_and(|address| address.is_loopback()));
-        samples.extend(port.zip(neighbor(&routes)).map(|(port, from)| {
-            ("traffic to published ports", packet(from, one, port.protocol, port.target, true))
-        }));
+        samples.extend(
+            port.zip(neighbor(&routes))
+                .map(|(port, from)| (PUBLISHED, packet(from, one, port.protocol, port.target, true))),
+        );
         for peer in snapshot.peers.iter().filter(|peer| peer.node != self.scheduler.node()) {
             let tunnel = Side(&self.overlay.tunnel, addresses.node(peer.number));
             samples.push(("traffic from other nodes", packet(tunnel, one, tcp, 80, false)));
@@ -204,7 +207,12 @@ impl Agent {
         }
         let describe = |((owner, commands), traffic)| {
             let traffic = Vec::<&str>::from_iter(traffic).join(", ");
-            format!("this node has a firewall ({owner}) that blocks {traffic}; to allow it, run `{commands}`")
+            // Such a firewall limits the ports on purpose, and the commands would open them to everyone.
+            let advice = match traffic == PUBLISHED {
+                true => " from the uplink's network; allow that network only if you trust it".to_owned(),
+                false => format!("; to allow it, run `{commands}`"),
+            };
+            format!("this node has a firewall ({owner}) that blocks {traffic}{advice}")
         };
         found.into_iter().map(describe).collect()
     }
