@@ -58,8 +58,9 @@ export default async function search(context) {
   /** @param {string[]} warnings */
   const notices = (warnings) => warnings.map((text) => notice('warn', kit.capital(text)));
   const find = async () => {
-    const { hits, warnings } = await get(path('search') + query({ q: input.value, limit: 30 }), signal);
-    return [notices(warnings), hits.length ? card('Documents', null, hitList(hits, me)) : nothing()];
+    const { hits, truncated, warnings } = await get(path('search') + query({ q: input.value, limit: 30 }), signal);
+    const more = truncated && h('p', { class: 'quiet' }, 'More documents match. Narrow the search to see them.');
+    return [notices(warnings), hits.length ? card('Documents', null, hitList(hits, me), more) : nothing()];
   };
   const answer = async () => {
     const reply = await post(path('ask'), { question: input.value }, signal);

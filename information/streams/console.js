@@ -28,9 +28,12 @@ export default async function streams({ root, signal, params, kit, go }) {
   }
   if (dead) {
     /** @type {{position: number, error: string, at: string, event: StreamEvent | null}[]} */
-    const letters = await get(path('subscriptions', dead, 'dead-letters'), signal);
+    const letters = await get(path('subscriptions', dead, 'dead-letters') + query({ after: params.get('position') }), signal);
+    const position = letters.at(-1)?.position;
+    const later = position ? await get(path('subscriptions', dead, 'dead-letters') + query({ after: position }), signal) : [];
+    const more = later.length ? link('More dead letters', { dead, position }) : null;
     const rows = letters.map(({ position, error, at, event }) => [event ? link(`${event.stream} ${event.type}`, { why: event.id }) : String(position), ago(at), error]);
-    cards.push(card(`Dead letters of ${dead}`, null, table(['Event', 'Failed', 'Error'], rows)));
+    cards.push(card(`Dead letters of ${dead}`, more, table(['Event', 'Failed', 'Error'], rows)));
   }
 
   /** @type {[{streams: {name: string, version: number, updated: string}[], next: string | null}, Subscription[]]} */

@@ -14,7 +14,8 @@ const BYTES_PER_SECOND: f64 = (256 << 10) as f64;
 const BURST_BYTES: f64 = FILE_BYTES as f64;
 /// Longer lines are split.
 pub const MAX_LINE_BYTES: u64 = 16 << 10;
-const READ_BYTES: u64 = 256 << 10;
+/// The most that one read returns.
+pub const READ_BYTES: u64 = 256 << 10;
 
 fn offsets(directory: &Path) -> io::Result<Vec<u64>> {
     let mut offsets: Vec<_> = try_list(directory)?.iter().filter_map(|name| name.parse().ok()).collect();

@@ -310,7 +310,13 @@ impl<'a> Remote<'a> {
         if cursor.replace(logs.cursor).is_none_or(|old| old == "start") && !logs.offline.is_empty() {
             output::notice(format_args!("warning: the logs on {} are unavailable", logs.offline.join(", ")));
         }
-        for line in &logs.lines[logs.lines.len().saturating_sub(last.unwrap_or(usize::MAX))..] {
+
+        let skipped = logs.lines.len().saturating_sub(last.unwrap_or(usize::MAX));
+        if last.is_some_and(|last| last > 0) && (skipped > 0 || logs.truncated) {
+            output::notice("note: earlier lines exist; omit --tail to see all");
+        }
+
+        for line in &logs.lines[skipped..] {
             match self.kind {
                 _ if self.global.json => output::line(serde_json::json!(line)),
                 Kind::Vm | Kind::Run => output::line(&line.text),

@@ -60,7 +60,9 @@ impl Call for Search {
         let found: Value = session.api.get(&url).await?;
         let hits = items(&found["hits"])
             .map(|hit| json!({ "path": path_of(hit), "page": hit["page"], "text": hit["text"] }));
-        Ok(json!({ "hits": Vec::from_iter(hits), "warnings": found["warnings"] }))
+        Ok(
+            json!({ "hits": Vec::from_iter(hits), "truncated": found["truncated"], "warnings": found["warnings"] }),
+        )
     }
 }
 

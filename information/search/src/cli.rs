@@ -109,7 +109,13 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
                 .with("q", &query.join(" "))
                 .with("limit", &limit.to_string())
                 .maybe("in", unmarked(scope).as_deref());
-            output::report(global, client.get(url).await?, print_results);
+            let results: SearchResults = client.get(url).await?;
+            let is_truncated = results.truncated;
+
+            output::report(global, results, print_results);
+            if is_truncated {
+                output::notice("note: more documents match; narrow the search, or raise --limit");
+            }
         }
         Command::Ask { question, scope, model } => {
             let question = Question { question: question.join(" "), scope: unmarked(scope), model };

@@ -69,13 +69,18 @@ impl Search {
         let frequencies = self.frequencies.clone();
         let search = index.read(move |db| {
             let _permit = permit;
-            let mut filter = Filter::new(db, &viewer, limit)?;
+            // One more hit than the limit shows whether the result is complete.
+            let wanted = limit + 1;
+            let mut filter = Filter::new(db, &viewer, wanted)?;
             let query = Query { terms: &terms, embeddings: &embeddings, frequencies: &frequencies };
-            results.hits = hits::find(&mut filter, &query, unit, limit)?;
+            results.hits = hits::find(&mut filter, &query, unit, wanted)?;
             if let Some(loose) = loose.filter(|_| results.hits.is_empty()) {
-                results.hits = hits::find(&mut filter, &Query { terms: &loose, ..query }, unit, limit)?;
+                results.hits = hits::find(&mut filter, &Query { terms: &loose, ..query }, unit, wanted)?;
                 results.warnings.push("no document has the exact phrase".to_owned());
             }
+
+            results.truncated = results.hits.len() > limit;
+            results.hits.truncate(limit);
             Ok(results)
         });
         let results = search.await?;

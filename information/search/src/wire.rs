@@ -41,6 +41,9 @@ pub struct SearchHit {
 pub struct SearchResults {
     /// The best first.
     pub hits: Vec<SearchHit>,
+    /// Whether more documents match than the limit.
+    #[serde(default)]
+    pub truncated: bool,
     /// Reasons why hits may be missing.
     pub warnings: Vec<String>,
 }

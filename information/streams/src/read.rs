@@ -264,17 +264,18 @@ impl Streams {
         };
         let more = rows.len() >= BATCH;
         for stored in rows {
-            page.next = page.next.max(stored.position);
+            let position = stored.position;
             if has_stream(&selection.source, &stored.stream)
                 && has_type(&selection.types, &stored.event.r#type)
                 && self.may_read(caller, &stored.stream)
                 && !is_deleted(&tables, &stored)?
             {
-                page.events.push(self.present(stored, false)?);
                 if page.is_full(limit) {
                     return Ok(true);
                 }
+                page.events.push(self.present(stored, false)?);
             }
+            page.next = page.next.max(position);
         }
         if !more && correlation.is_none() {
             // The cursor also passes the events that the indexes have skipped.
@@ -295,18 +296,18 @@ impl Streams {
         let lines = read_kept(&context.tail, &context.tenant, page.next.saturating_add(1), 8 * BATCH)
             .map_err(ApiError::log_damaged)?;
         for line in &lines {
-            page.next = line.seq;
             if memchr::memmem::find(&line.bytes, needle.as_bytes()).is_some()
                 && let Some(event) =
                     self.object_event(caller, line.event().map_err(ApiError::log_damaged)?)?
                 && event.stream == selection.source
                 && has_type(&selection.types, &event.r#type)
             {
-                page.events.push(event);
                 if page.is_full(limit) {
                     return Ok(true);
                 }
+                page.events.push(event);
             }
+            page.next = line.seq;
         }
         Ok(page.next < context.tail.head(&context.tenant).seq)
     }

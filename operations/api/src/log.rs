@@ -187,10 +187,18 @@ pub(crate) async fn read(
     let lines = Lines::new(shared.context(), &tenant, filter);
     // Before anything is read: what comes meanwhile is behind it.
     let end = lines.head() + 1;
+    let mut has_earlier = false;
     let (found, next) = match (from, range.last) {
         (None, Some(last)) => {
-            let mut found = lines.last(last.min(most), range.before)?;
+            // One more line than requested shows whether the result is complete.
+            let count = last.min(most);
+            let mut found = lines.last(count + 1, range.before)?;
             found.retain(|line| line.seq >= first);
+
+            has_earlier = found.len() > count;
+            if has_earlier {
+                found.pop_front();
+            }
             (found.into(), None)
         }
         (from, _) => forward(&lines, from.unwrap_or(1).max(first), limit)?,
@@ -209,6 +217,9 @@ pub(crate) async fn read(
     if let Some(start) = local_start {
         response.headers_mut().insert(LOCAL_START_HEADER, start.into());
     }
+
+    let truncated = if has_earlier || next.is_some() { "true" } else { "false" };
+    response.headers_mut().insert("x-stead-truncated", HeaderValue::from_static(truncated));
     Ok(response)
 }
 

@@ -13,6 +13,8 @@ use stead_event::{Position, Timestamp};
 #[derive(Deserialize)]
 struct Versions {
     items: Vec<Version>,
+    #[serde(default)]
+    truncated: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -33,17 +35,24 @@ pub(super) async fn print(
     denied: Failure,
 ) -> Result<u8, Failure> {
     let url = Url::new("/api/v1/file-versions").segment(&place.bucket).key(&place.key);
-    let mut versions = match client.get::<Versions>(url).await {
+    let Versions { items: mut versions, truncated } = match client.get::<Versions>(url).await {
         // A node without the files module lacks the route.
         Err(failure) if failure.is(codes::INVALID) => return Err(denied),
-        result => result?.items,
+        result => result?,
     };
     if versions.is_empty() {
         return Err(denied);
     }
     versions.reverse();
+
+    // The omitted versions would precede the list.
+    if truncated {
+        output::notice("note: older versions exist; an administrator can list them with this command");
+    }
     if global.json {
-        output::json(&json!({ "bucket": place.bucket, "key": place.key, "versions": versions }));
+        output::json(
+            &json!({ "bucket": place.bucket, "key": place.key, "versions": versions, "truncated": truncated }),
+        );
         return Ok(failure::OK);
     }
     let mut table = Table::new(&[

@@ -107,8 +107,8 @@ async fn object_history(global: &Global, args: &History) -> Result<u8, Failure> 
         table.row(cells);
     }
     table.print();
-    if !history.complete && !args.full && !args.archive && output::is_terminal() {
-        output::line("\nolder states have expired; use --full to scan the whole log");
+    if !history.complete && !args.full && !args.archive {
+        output::notice("note: older states have expired; use --full to scan the whole log");
     }
     note_log_start(history.local_start.filter(|_| !history.complete));
     Ok(failure::OK)

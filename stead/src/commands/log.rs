@@ -24,6 +24,7 @@ pub(super) async fn show(global: &Global, args: &LogShow) -> Result<u8, Failure>
         return follow(&mut shown, &client, args).await;
     }
     let mut local_start;
+    let mut is_truncated;
     loop {
         let url = match from {
             Some(from) => url(args).with("from", &from.to_string()),
@@ -32,6 +33,7 @@ pub(super) async fn show(global: &Global, args: &LogShow) -> Result<u8, Failure>
         let response = client.send(as_stored(url)?).await?;
         let next = header_position(response.headers(), "x-stead-next");
         local_start = header_position(response.headers(), LOCAL_START_HEADER);
+        is_truncated = response.headers().get("x-stead-truncated").is_some_and(|value| value == "true");
         let mut lines = LineReader::new(response);
         while let Some(line) = lines.next().await? {
             shown.print(&line);
@@ -44,6 +46,9 @@ pub(super) async fn show(global: &Global, args: &LogShow) -> Result<u8, Failure>
     }
     if !shown.any && !global.json && output::is_terminal() {
         output::line("no events");
+    }
+    if is_truncated {
+        output::notice("note: earlier events exist; --from 1 shows all");
     }
     stead_cli::note_log_start(local_start.filter(|start| args.from.is_some_and(|from| from < *start)));
     Ok(failure::OK)

@@ -16,6 +16,8 @@ const MAX_VERSIONS: usize = 1000;
 struct FileVersions {
     /// Newest first; at most 1,000.
     items: Vec<FileVersion>,
+    /// Whether older versions exist.
+    truncated: bool,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -47,7 +49,8 @@ async fn list(
     Path((bucket, key)): Path<(String, String)>,
 ) -> Result<Json<FileVersions>, ApiError> {
     may.past_states(&bucket, &key)?;
-    let mut items = tokio::task::block_in_place(|| collect(api.read(), &may, &bucket, &key))?;
+    let FileVersions { mut items, mut truncated } =
+        tokio::task::block_in_place(|| collect(api.read(), &may, &bucket, &key))?;
     items.sort_by_key(|version| Reverse((version.current, version.position)));
     // A rename or a change of attributes repeats the content. The first write has its author and time.
     items.dedup_by(|older, newer| {
@@ -58,8 +61,10 @@ async fn list(
         }
         is_repeated
     });
+
+    truncated |= items.len() > MAX_VERSIONS;
     items.truncate(MAX_VERSIONS);
-    Ok(Json(FileVersions { items }))
+    Ok(Json(FileVersions { items, truncated }))
 }
 
 /// The visible versions of the file at a key, under all of its names.
@@ -68,10 +73,10 @@ fn collect(
     may: &Authorizer,
     bucket: &str,
     key: &str,
-) -> Result<Vec<FileVersion>, ApiError> {
+) -> Result<FileVersions, ApiError> {
     let names = context.views.names()?;
     let Some(locations) = names.locations(bucket, None)? else {
-        return Ok(Vec::new());
+        return Ok(FileVersions { items: Vec::new(), truncated: false });
     };
     let current = names.object(bucket, key)?.map(|record| record.seq);
 
@@ -81,6 +86,7 @@ fn collect(
     }
 
     let mut versions = Vec::new();
+    let mut truncated = false;
     for (location, mut states) in by_location {
         let key = locations.key(&location)?;
         if may.past_states(bucket, &key).is_err() {
@@ -88,8 +94,11 @@ fn collect(
         }
 
         states.sort_by_key(|state| Reverse(state.seq));
-        states.truncate(MAX_VERSIONS);
-        for state in may.visible(bucket, &key, states)? {
+        states.truncate(MAX_VERSIONS + 1);
+        let visible = may.visible(bucket, &key, states)?;
+        truncated |= visible.len() > MAX_VERSIONS;
+
+        for state in visible {
             versions.push(FileVersion {
                 key: locations.at(state.seq).key(&location)?,
                 position: state.seq,
@@ -101,5 +110,5 @@ fn collect(
             });
         }
     }
-    Ok(versions)
+    Ok(FileVersions { items: versions, truncated })
 }

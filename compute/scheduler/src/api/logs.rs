@@ -7,6 +7,7 @@ use futures::future::join_all;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use stead_engine::logs::READ_BYTES;
 use stead_module::api::{Json, Path, Query, State};
 
 /// Log lines in the order of their nodes' clocks.
@@ -18,6 +19,9 @@ pub struct WorkloadLogs {
     pub cursor: String,
     /// Nodes with instances whose logs are missing, because they are offline.
     pub offline: Vec<String>,
+    /// Whether a request without a cursor omitted earlier lines. The cursor `start` reads them.
+    #[serde(default)]
+    pub truncated: bool,
 }
 
 /// A line of standard output or standard error.
@@ -78,10 +82,16 @@ async fn read_logs(scope: Scope, name: String, query: LogQuery, is_local: bool) 
             ComputeLogs { workload: workload.id, service: query.service.clone(), offsets: offsets.clone() };
         requests.push(async { (&member.node.0, scheduler.request(&member.node.0, request, TIMEOUT).await) });
     }
+    let reads_latest = offsets.is_none();
+    let mut truncated = false;
     let (mut offsets, mut lines, mut online) = (offsets.unwrap_or_default(), Vec::new(), Vec::new());
     for (node, excerpts) in join_all(requests).await {
         online.extend(excerpts.is_ok().then_some(node));
         for excerpt in excerpts.unwrap_or_default() {
+            // A node also skips whole logs once its response is full.
+            let is_skipped = excerpt.lines.is_empty() && excerpt.next > 0;
+            truncated |= reads_latest && (is_skipped || excerpt.next > READ_BYTES);
+
             offsets.insert(excerpt.serial, excerpt.next);
             lines.extend(excerpt.lines.into_iter().map(|(micros, text)| WorkloadLine {
                 micros,
@@ -102,5 +112,5 @@ async fn read_logs(scope: Scope, name: String, query: LogQuery, is_local: bool) 
     let cursor = offsets
         .iter()
         .fold("start".to_owned(), |cursor, (serial, offset)| format!("{cursor}.{serial}-{offset}"));
-    Ok(Json(WorkloadLogs { lines, cursor, offline }))
+    Ok(Json(WorkloadLogs { lines, cursor, offline, truncated }))
 }

@@ -60,6 +60,9 @@ pub struct AuditPage {
     pub entries: Vec<AuditEntry>,
     /// Present if older entries may match.
     pub next: Option<Position>,
+    /// Whether an older entry is known to match. Failed sign-ins have no `next`.
+    #[serde(default)]
+    pub truncated: bool,
     /// The number of members that did not report their failed sign-ins.
     #[serde(default)]
     pub unavailable_nodes: usize,
@@ -126,8 +129,10 @@ async fn failures(accounts: &Accounts, query: &AuditQuery) -> AuditPage {
     let all = responses.into_iter().flat_map(|(_, failures)| failures.unwrap_or_default());
     let mut entries = Vec::from_iter(all.map(describe).filter(|entry| query.matches(entry)));
     entries.sort_by_key(|entry| std::cmp::Reverse(entry.at));
+
+    let truncated = entries.len() > query.limit();
     entries.truncate(query.limit());
-    AuditPage { entries, next: None, unavailable_nodes }
+    AuditPage { entries, next: None, truncated, unavailable_nodes }
 }
 
 fn scan(context: &ReadContext, query: &AuditQuery) -> Result<AuditPage> {
@@ -156,7 +161,12 @@ fn scan(context: &ReadContext, query: &AuditQuery) -> Result<AuditPage> {
             }
             if let Some(entry) = entry(event).filter(|entry| query.matches(entry)) {
                 if entries.len() == query.limit() {
-                    return Ok(AuditPage { entries, next: Some(line.seq), ..AuditPage::default() });
+                    return Ok(AuditPage {
+                        entries,
+                        next: Some(line.seq),
+                        truncated: true,
+                        ..AuditPage::default()
+                    });
                 }
                 entries.push(entry);
             }

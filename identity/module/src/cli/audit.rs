@@ -53,11 +53,18 @@ pub async fn run(
             .await?;
         all.entries.extend(page.entries);
         (all.next, all.unavailable_nodes) = (page.next, page.unavailable_nodes);
+        all.truncated = page.truncated;
         if page.next.is_none() {
             break;
         }
     }
-    report(global, all, |all| {
+
+    let note = match (all.truncated, all.next) {
+        (true, _) => Some("note: older entries also match; narrow the search, or raise --limit"),
+        (false, Some(_)) => Some("note: older entries were not searched; raise --limit"),
+        (false, None) => None,
+    };
+    let status = report(global, all, |all| {
         let mut table = Table::new(
             &["Time", "Tenant", "User", "Action", "Details", "From"].map(|name| (name, Align::Left)),
         )
@@ -78,5 +85,10 @@ pub async fn run(
             let nodes = stead_module::text::count(all.unavailable_nodes as u64, "node");
             output::notice(format!("The list may be incomplete: {nodes} did not respond."));
         }
-    })
+    });
+
+    if let Some(note) = note {
+        output::notice(note);
+    }
+    status
 }

@@ -148,6 +148,9 @@ async fn read(global: &Global, client: &Client, options: ReadOptions) -> Result<
         page.events.iter().for_each(|event| print_event(global, event));
         after = page.next;
         remaining = remaining.saturating_sub(page.events.len() as u64);
+        if remaining == 0 && page.more {
+            output::notice("note: more events may follow; raise --limit");
+        }
         if remaining == 0 || (!page.more && !follow) {
             return Ok(());
         }

@@ -389,13 +389,15 @@ async fn dead_letters(
     caller: Caller,
     Path(name): Path<String>,
     Query(PageQuery { after }): Query<PageQuery>,
-) -> Reply<Vec<DeadLetterInfo>> {
+) -> Result<Response, ApiError> {
+    const PAGE: usize = 100;
+
     streams.subscription(&caller, &name, false)?;
-    let letters = streams
-        .tables()?
-        .scan(&DEAD_LETTERS, &prefix(&name), Some(&numbered(&name, after)), 100)?
-        .into_iter();
-    let described = letters.map(|(_, own)| {
+    let letters =
+        streams.tables()?.scan(&DEAD_LETTERS, &prefix(&name), Some(&numbered(&name, after)), PAGE + 1)?;
+    let headers = [("x-stead-truncated", (letters.len() > PAGE).to_string())];
+
+    let described = letters.into_iter().take(PAGE).map(|(_, own)| {
         Ok(DeadLetterInfo {
             position: own.position,
             error: own.error,
@@ -403,7 +405,7 @@ async fn dead_letters(
             event: streams.event_at(&caller, own.position)?,
         })
     });
-    described.collect::<Result<_, _>>().map(Json)
+    Ok((headers, Json(described.collect::<Result<Vec<_>, ApiError>>()?)).into_response())
 }
 
 async fn listen(

@@ -56,7 +56,7 @@ pub fn import_server(server: &Server, files: &dyn Files) -> Result<Migration, Er
     };
     let layout = layout::arrange(context, &jobs, &site, &daemon)?;
     if layout.replicas.is_empty() {
-        let reasons: Vec<_> = context.dropped.iter().take(10).map(ToString::to_string).collect();
+        let reasons: Vec<_> = context.dropped.iter().map(ToString::to_string).collect();
         return Err(Error::new(
             IMPORT,
             format!("found no public directory\n{}", reasons.join("\n")).trim_end(),

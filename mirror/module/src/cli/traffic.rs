@@ -41,9 +41,16 @@ pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
     let traffic: wire::FleetTraffic = find(global, Needs::Node).await?.get(url("traffic")).await?;
     let secs = traffic.nodes.values().map(|node| node.secs).max().unwrap_or(0);
     let mut totals = totals(&traffic, args.by);
-    totals.truncate(args.top.unwrap_or(usize::MAX));
+
+    let top = args.top.unwrap_or(usize::MAX);
+    let truncated = totals.len() > top;
+    if truncated {
+        output::notice(format_args!("note: showing {top} of {} groups; omit --top to see all", totals.len()));
+    }
+    totals.truncate(top);
+
     if global.json {
-        output::json(&serde_json::json!({ "secs": secs, "traffic": totals }));
+        output::json(&serde_json::json!({ "secs": secs, "traffic": totals, "truncated": truncated }));
         return Ok(OK);
     }
     let columns = [("NAME", Align::Left), ("REQUESTS", Align::Right), ("SENT", Align::Right)];

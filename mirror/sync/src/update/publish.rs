@@ -50,7 +50,10 @@ impl Update<'_> {
             more => first.note(format_args!("`stead mirror status` lists {more} more")),
         });
         warnings.splice(..0, problems.map(|problem| problem.to_string()));
-        warnings.truncate(MAX_WARNINGS);
+        if warnings.len() > MAX_WARNINGS {
+            let omitted = warnings.drain(MAX_WARNINGS - 1..).count();
+            warnings.push(format!("and {omitted} more warnings"));
+        }
         store.state.warnings = warnings;
         self.describe(store, &mut tree, problem.is_none() && !self.rsync.has_changed)?;
         summarize(&mut tree, &listing, &job.project, self.attempt.shared.now())?;

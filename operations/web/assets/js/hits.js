@@ -40,7 +40,8 @@ export class FolderHits {
     this.#text = text;
     if (!/[\p{L}\p{N}]/u.test(text)) return;
     const content = await get(path('search') + query({ q: text, in: this.scope, limit: 20 }), this.signal).then(
-      ({ hits }) => hits.length > 0 && card('Found in documents', null, hitList(hits, this.me)),
+      ({ hits, truncated }) => hits.length > 0 && card('Found in documents', null, hitList(hits, this.me),
+        truncated && h('p', { class: 'quiet' }, 'More documents match. Narrow the search to see them.')),
       (why) => !this.signal.aborted && failed(why),
     );
     if (text === this.#text) put(this.element, content);

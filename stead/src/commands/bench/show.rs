@@ -20,6 +20,12 @@ pub(super) fn others(path: &Path) -> Result<Vec<Showcase>, Failure> {
         let paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
         files = paths.into_iter().filter(|path| path.extension().is_some_and(|end| end == "toml")).collect();
         files.sort();
+        if files.len() > MOST {
+            output::notice(format_args!(
+                "note: only the first {MOST} of {} showcase files are compared",
+                files.len()
+            ));
+        }
         files.truncate(MOST);
         if files.is_empty() {
             return Err(Failure::new(

@@ -47,7 +47,7 @@ pub fn import(text: &str) -> Result<Imported, LabError> {
     import.lab.parts.extend(made.into_values());
     let unknown = std::mem::take(&mut import.unknown_parts);
     if !unknown.is_empty() {
-        let names: Vec<_> = unknown.into_iter().take(20).collect();
+        let names: Vec<_> = unknown.into_iter().collect();
         import
             .notes
             .push(format!("not in the catalogue, so no specifications are available: {}", names.join(", ")));

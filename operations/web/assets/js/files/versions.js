@@ -14,8 +14,8 @@ import { view } from './viewer.js';
 
 /** @param {string} bucket @param {string} key @param {AbortSignal} signal @param {() => unknown} restored */
 export async function showVersions(bucket, key, signal, restored) {
-  /** @type {{items: Version[]}} */
-  const { items } = await get(path('file-versions', bucket, key), signal);
+  /** @type {{items: Version[], truncated: boolean}} */
+  const { items, truncated } = await get(path('file-versions', bucket, key), signal);
 
   /** @param {Version} version */
   const restore = (version) => form('Restore this version?', h('p', {}, 'The current content stays available as an earlier version.'), 'Restore', async () => {
@@ -41,7 +41,7 @@ export async function showVersions(bucket, key, signal, restored) {
         !version.current && button('Restore', () => restore(version), label)));
   };
 
-  const note = items.length < 2 && h('p', { class: 'quiet' }, 'This file has no earlier versions.');
+  const note = (truncated || items.length < 2) && h('p', { class: 'quiet' }, truncated ? 'Older versions exist. An administrator can list them.' : 'This file has no earlier versions.');
   const box = dialog(`Versions of ${leaf(key)}`, h('div', {}, h('ol', { class: 'timeline' }, items.map(row)), note));
   signal.addEventListener('abort', () => box.close());
 }

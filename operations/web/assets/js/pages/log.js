@@ -45,6 +45,7 @@ export default async function log({ root, signal, params, go }) {
   const filter = { ...wanted, ...times };
   let before;
   let localStart;
+  let isTruncated = false;
   const items = async () => {
     if (times.since) {
       const found = [];
@@ -55,6 +56,7 @@ export default async function log({ root, signal, params, go }) {
         cursor = page.next;
         localStart = page.local_start;
       } while (cursor && found.length < KEPT);
+      isTruncated = Boolean(cursor);
       return found.reverse();
     }
     const page = await get(path('log') + query({ ...filter, last: PAGE, before }), signal);
@@ -67,7 +69,7 @@ export default async function log({ root, signal, params, go }) {
     for (const item of found) list.append(feedItem(item));
     const more = !times.since && found.length === PAGE;
     const last = localStart ? `Routine events before position ${count(localStart)} were archived or dropped, and are not shown.` : 'No earlier events match.';
-    put(older, more ? h('button', { type: 'button', onclick: () => attempt(extend) }, 'Show earlier') : h('span', { class: 'quiet' }, last));
+    put(older, more ? h('button', { type: 'button', onclick: () => attempt(extend) }, 'Show earlier') : h('span', { class: 'quiet' }, isTruncated ? 'Later events may also match. Choose a later start to see them.' : last));
     return found;
   };
   const status = await get(path('overview'), signal);

@@ -89,7 +89,8 @@ export default async function settings({ root, signal, params }) {
     filters.oninput();
     put(tasks, taskCards(config, refresh));
     put(pending, pendingRestart(config));
-    put(past, history(config, revisions.items, refresh));
+    put(past, history(config, revisions.items, refresh),
+      revisions.next && h('p', { class: 'quiet' }, 'Earlier revisions exist. Use stead config history to see all.'));
   };
   await refresh();
   put(root, h('h1', {}, 'Settings'), pending, !params.has('q') && tasks,
