@@ -1,10 +1,11 @@
 //! Configures a connection for untrusted SQL.
 
-use crate::MAX_VALUE_BYTES;
+use crate::{Context, MAX_VALUE_BYTES};
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 use rusqlite::limits::Limit;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Pragmas that may have an argument. They inspect the database, or change only the connection or user data.
 const PRAGMAS: &str = "analysis_limit application_id case_sensitive_like defer_foreign_keys foreign_key_check \
@@ -47,4 +48,43 @@ pub fn authorize(context: &AuthContext<'_>, fixed: bool) -> Authorization {
         _ => true,
     };
     if allowed { Authorization::Allow } else { Authorization::Deny }
+}
+
+/// Keeps SQL from changing the `stead_redis_*` tables, whose sizes, versions and indexes only Redis commands
+/// maintain. It guards against mistakes, and is no access control.
+#[derive(Default)]
+pub struct RedisTables {
+    is_writable: AtomicBool,
+}
+
+impl RedisTables {
+    pub fn refuses(&self, context: &AuthContext<'_>) -> bool {
+        let is_ours = |name: &str| name.starts_with("stead_redis_");
+        let is_main = context.database_name == Some("main");
+
+        let changes = match context.action {
+            // The session restores a dump, or removes the tables, which also deletes their rows.
+            AuthAction::CreateTable { table_name } | AuthAction::DropTable { table_name } => {
+                self.is_writable.fetch_or(is_main && is_ours(table_name), Ordering::Relaxed);
+                false
+            }
+            AuthAction::Insert { table_name }
+            | AuthAction::Update { table_name, .. }
+            | AuthAction::Delete { table_name } => is_main && is_ours(table_name),
+            AuthAction::AlterTable { database_name, table_name } => {
+                database_name == "main" && is_ours(table_name)
+            }
+            _ => false,
+        };
+
+        // A user's trigger may not change them either when a Redis command fires it.
+        changes && !(self.is_writable.load(Ordering::Relaxed) && context.accessor.is_none_or(is_ours))
+    }
+}
+
+impl Context<'_> {
+    /// Lets this session change the `stead_redis_*` tables, which are read-only for others.
+    pub fn allow_redis_writes(&self) {
+        self.control.redis_tables.is_writable.store(true, Ordering::Relaxed);
+    }
 }

@@ -3,13 +3,13 @@
 //! Nodes of different releases exchange these types. A new field needs a default, and an older release
 //! ignores it.
 
+use crate::broker::{Message, Origin};
 use crate::eviction::{self, Space};
 use crate::parser::{self, Words};
-use crate::pubsub::Message;
 use crate::reply::{Fault, Reply, Result};
 use crate::store::{Store, Watch, check_reply_size};
 use crate::waiters::{self, Waiter};
-use crate::{commands, limit};
+use crate::{commands, limit, missing_keys};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -25,7 +25,8 @@ pub enum Request {
     Command(Words),
     /// Runs the commands unless a watched key has changed.
     Transaction(Vec<Watch>, Vec<Words>),
-    /// Returns the version of each key. For a queued client, it [polls](waiters::poll) instead.
+    /// Returns the version of each key, for WATCH or a blocked client. For a queued client, it
+    /// [polls](waiters::poll) instead.
     Versions(Vec<Bytes>),
 }
 
@@ -52,6 +53,9 @@ impl Request {
                 }
                 reply
             }
+            Self::Versions(keys) if store.waiter.borrow().is_none() => {
+                keys.iter().map(|key| missing_keys::watch(store, key)).collect()
+            }
             Self::Versions(keys) => match waiters::poll(store, keys)? {
                 Some(reply) => Ok(reply),
                 None => keys.iter().map(|key| Ok(store.watch(key)?.1)).collect(),
@@ -66,7 +70,7 @@ impl Request {
 
 fn transaction(store: &Store, watches: &[Watch], commands: &[Words]) -> Result {
     for watch in watches {
-        if store.watch(&watch.0)? != *watch {
+        if missing_keys::has_changed(store, watch)? {
             return Ok(Reply::NilArray);
         }
     }
@@ -112,6 +116,14 @@ pub struct Job {
     pub waiter: Option<Waiter>,
 }
 
+impl Job {
+    /// Whether it needs the write lock, which [WATCH](missing_keys::watch) also does.
+    pub fn locks(&self) -> bool {
+        let is_watch = |request: &Request| matches!(request, Request::Versions(_));
+        self.writes || (self.waiter.is_none() && self.requests.iter().any(is_watch))
+    }
+}
+
 /// The replies to a job's first requests. The others did not run, and the connection submits them again.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Outcome {
@@ -127,6 +139,9 @@ pub struct Batch {
     pub script_timeout: Duration,
     /// The database's id.
     pub database: u64,
+    /// See [`Origin::number`].
+    #[serde(default)]
+    pub number: Option<u8>,
 }
 
 impl Procedure for Batch {
@@ -134,11 +149,12 @@ impl Procedure for Batch {
     type Output = Vec<Outcome>;
 
     fn writes(&self) -> bool {
-        self.jobs.iter().any(|job| job.writes)
+        self.jobs.iter().any(Job::locks)
     }
 
     fn run(&self, db: &Context<'_>) -> std::result::Result<Vec<Outcome>, Error> {
-        let store = Store::new(db, self.database, self.writes())?;
+        let origin = Origin { database: self.database, number: self.number };
+        let store = Store::new(db, origin, self.jobs.iter().any(|job| job.writes))?;
         let end = store.clock.instant() + BATCH_TIME;
         let (mut outcomes, mut size) = (Vec::with_capacity(self.jobs.len()), 0);
         for job in &self.jobs {
@@ -187,7 +203,7 @@ impl Procedure for Sweep {
 
     fn run(&self, db: &Context<'_>) -> std::result::Result<bool, Error> {
         const KEYS: usize = 500;
-        let store = Store::new(db, self.database, false)?;
+        let store = Store::new(db, Origin { database: self.database, number: None }, false)?;
         store.primary.queues.lock().remove_idle(store.uptime_ms);
         let sql = format!("SELECT id, key FROM stead_redis_keys WHERE expires_ms <= ?1 LIMIT {KEYS}");
         let mut expired = Vec::new();
@@ -200,6 +216,8 @@ impl Procedure for Sweep {
             store.execute("DELETE FROM stead_redis_keys WHERE id = ?1", [id])?;
         }
         let has_more = expired.len() == KEYS || eviction::evict(&store)? == Space::Evicting;
+        // An index needs space. In a transaction of its own, it cannot keep expired keys from freeing some.
+        let has_more = has_more || (expired.is_empty() && crate::ranks::build_next(&store)?);
         store.finish();
         Ok(has_more)
     }

@@ -1,6 +1,7 @@
 //! One client: reads its commands, submits them in order, and writes the replies.
 
 use crate::batch::{BATCH_BYTES, Job, Request};
+use crate::broker::Origin;
 use crate::cache::CACHE;
 use crate::commands::{self, Access};
 use crate::control::{self, Transaction};
@@ -9,8 +10,8 @@ use crate::parser::{Parser, Words};
 use crate::primary::PrimaryState;
 use crate::pubsub::Subscriber;
 use crate::reply::{Fault, Reply, Result, fail};
-use crate::store::Watch;
 use crate::waiters::Waiter;
+use crate::watch::Watches;
 use crate::{MAX_MESSAGE_BYTES, Server, transfer};
 use bytes::BytesMut;
 use std::collections::VecDeque;
@@ -53,7 +54,7 @@ pub struct State {
     pub selected: Option<String>,
     pub binding: Option<Binding>,
     pub transaction: Option<Transaction>,
-    pub watches: Vec<Watch>,
+    pub watches: Watches,
     pub subscriber: Option<Subscriber>,
 }
 
@@ -191,6 +192,11 @@ impl Connection {
         let result = match control::find(&words[0]) {
             Some(command) => {
                 self.drain().await?;
+                // A subscriber can use PING to learn that it has every earlier message.
+                self.deliver_messages();
+                if self.closing {
+                    return Ok(());
+                }
                 self.control(command, words).await.transpose()
             }
             None => match self.prepare(words) {
@@ -202,6 +208,13 @@ impl Connection {
                 Ok(Some((words, command))) if transfer::applies(command.name, &words) => {
                     self.drain().await?;
                     Some(Box::pin(self.transfer(command.name, words)).await)
+                }
+                Ok(Some((words, command))) if command.name == "function" => {
+                    self.drain().await?;
+                    match Box::pin(self.check_function_command(&words)).await {
+                        Ok(()) => return self.enqueue(words, true).await,
+                        Err(fault) => Some(Err(fault)),
+                    }
                 }
                 Ok(Some((words, command))) => match self.read_cache(command, &words) {
                     Some(reply) => Some(Ok(reply)),
@@ -273,8 +286,18 @@ impl Connection {
     }
 
     /// Runs one or more of the first requests.
-    pub async fn submit(&mut self, mut requests: &[(Request, bool)]) -> Result<Vec<Reply>> {
-        let (Binding { session, dispatcher }, mut alone) = (self.bind().await?, false);
+    async fn submit(&mut self, requests: &[(Request, bool)]) -> Result<Vec<Reply>> {
+        let database = self.bind().await?;
+        self.submit_to(&database, requests).await
+    }
+
+    /// Like [`Self::submit`], in any database.
+    pub async fn submit_to(
+        &mut self,
+        Binding { session, dispatcher }: &Binding,
+        mut requests: &[(Request, bool)],
+    ) -> Result<Vec<Reply>> {
+        let mut alone = false;
         loop {
             // The primary refuses each write of a job that was not authorized to write.
             let writes = requests.iter().any(|(_, writes)| *writes) && session.authorize(true).is_ok();
@@ -294,7 +317,7 @@ impl Connection {
                         *waiter = outcome.waiter.unwrap_or_default();
                     }
                     for message in outcome.published {
-                        self.server.broker.publish(session.id(), message).await;
+                        self.server.relay.publish(Origin::of(session), message).await;
                     }
                     return Ok(outcome.replies);
                 }
@@ -304,7 +327,9 @@ impl Connection {
                 }
                 Err(error) if is_request_failure(&error) => return Ok(vec![Fault::from(error).into()]),
                 Err(error) => {
-                    self.state.binding.take_if(|_| error.is("3D000"));
+                    self.state
+                        .binding
+                        .take_if(|bound| error.is("3D000") && bound.session.id() == session.id());
                     return Err(error.into());
                 }
             }
@@ -314,6 +339,15 @@ impl Connection {
     /// Runs one request. Call it only when none is pending.
     pub async fn call(&mut self, request: Request, writes: bool) -> Result {
         Ok(self.submit(&[(request, writes)]).await?.pop().ok_or("the primary sent no reply")?)
+    }
+
+    /// Like [`Self::call`], in any database. An error reply is an error.
+    pub async fn call_in(&mut self, database: &Binding, request: Request, writes: bool) -> Result {
+        let mut replies = self.submit_to(database, &[(request, writes)]).await?;
+        match replies.pop().ok_or("the primary sent no reply")? {
+            Reply::Error(error) => Err(Fault::Reply(error)),
+            reply => Ok(reply),
+        }
     }
 
     /// Also returns at the deadline, and sets `closing` if the connection ends: a client that has left must

@@ -2,21 +2,19 @@
 
 use crate::MAX_MESSAGE_BYTES;
 use crate::args::{Args, SYNTAX, integer, printable};
-use crate::batch::Request;
+use crate::broker::{Message, Origin};
 use crate::commands::{self, Access};
 use crate::connection::{Binding, Connection, State};
 use crate::dispatcher::Dispatcher;
 use crate::introspection::VERSION;
+use crate::numbered;
 use crate::parser::{self, Words};
-use crate::pubsub::Message;
 use crate::reply::{Fault, Reply, Result, fail, replies};
-use crate::store::{Watch, check_key, check_reply_size};
+use crate::store::check_reply_size;
+use crate::watch::Watches;
 use bytes::Bytes;
 use stead_module::auth::identity::{Conditions, via};
 use stead_module::auth::{Caller, ObjectError};
-
-pub const NUMBERED_DATABASES: i64 = 16;
-const MAX_WATCHED_BYTES: usize = 1 << 20;
 
 /// A command's behaviour between MULTI and EXEC.
 #[derive(Clone, Copy, PartialEq)]
@@ -39,7 +37,7 @@ pub const COMMANDS: &[Command] = {
         ("subscribe", -2, Refused), ("psubscribe", -2, Refused), ("unsubscribe", -1, Refused),
         ("punsubscribe", -1, Refused), ("publish", 3, Queued), ("pubsub", -2, Queued), ("script", -2, Queued),
         ("ping", -1, Queued), ("echo", 2, Queued), ("client", -2, Queued), ("info", -1, Queued), ("config", -2, Queued),
-        ("command", -1, Queued),
+        ("command", -1, Queued), ("flushall", -1, Refused),
     ]
 };
 
@@ -110,21 +108,22 @@ impl Connection {
             "multi" => self.state.transaction = Some(Transaction::default()),
             "discard" => {
                 self.state.transaction.take().ok_or("DISCARD without MULTI")?;
-                self.state.watches.clear();
+                self.state.watches = Watches::default();
             }
             "watch" if self.state.transaction.is_some() => return fail("WATCH inside MULTI is not allowed"),
             "watch" => self.watch(args.rest()).await?,
-            "unwatch" => self.state.watches.clear(),
+            "unwatch" => self.state.watches = Watches::default(),
+            "flushall" => Box::pin(self.flush_all(args)).await?,
             "publish" => {
                 let (message, session) =
                     (Message::new(args.bytes()?, args.bytes()?)?, self.bind().await?.session);
                 session.authorize(true)?;
-                return Ok(self.server.broker.publish(session.id(), message).await.into());
+                return Ok(self.server.relay.publish(Origin::of(&session), message).await.into());
             }
             "pubsub" => {
                 let session = self.bind().await?.session;
                 session.authorize(false)?;
-                return self.server.broker.inspect(session.id(), args);
+                return self.server.broker.inspect(&session, args);
             }
             "script" => return self.script(args).await,
             _ => return self.introspect(args).await,
@@ -191,20 +190,21 @@ impl Connection {
     /// The selected database. The first command that needs it opens it.
     pub async fn bind(&mut self) -> Result<Binding> {
         if self.state.binding.is_none() {
-            self.open(self.state.selected.clone().unwrap_or_else(|| "0".into())).await?;
+            self.select(self.state.selected.clone().unwrap_or_else(|| "0".into())).await?;
         }
         Ok(self.state.binding.clone().ok_or("no database is selected")?)
     }
 
     async fn select(&mut self, selected: String) -> Result<()> {
-        if !self.state.watches.is_empty() || self.state.subscriber.is_some() {
-            return fail("SELECT is not allowed while keys are watched or channels are subscribed");
+        let database = self.connect(&selected).await?;
+        if let Some(subscriber) = &self.state.subscriber
+            && self.state.selected.as_ref() != Some(&selected)
+            && !subscriber.origin().shares_channels(Origin::of(&database.session))
+        {
+            return fail("this database has other channels; unsubscribe before you select it");
         }
-        self.open(selected).await
-    }
 
-    async fn open(&mut self, selected: String) -> Result<()> {
-        self.state.binding = Some(self.connect(&selected).await?);
+        self.state.binding = Some(database);
         self.server.clients.lock().get(self.id).database = Some(selected.clone());
         self.state.selected = Some(selected);
         Ok(())
@@ -214,9 +214,10 @@ impl Connection {
     pub async fn connect(&mut self, selected: &str) -> Result<Binding> {
         let number = integer(selected.as_bytes());
         let name = match number {
-            Some(0) => "redis".to_owned(),
-            Some(number @ 1..NUMBERED_DATABASES) => format!("redis-{number}"),
-            Some(_) => return fail("DB index is out of range"),
+            Some(number) => {
+                let number = u8::try_from(number).ok().filter(|number| *number < numbered::COUNT);
+                numbered::name(number.ok_or("DB index is out of range")?)
+            }
             None if selected == stead_database::SYSTEM => return fail("the system database holds no keys"),
             None => selected.to_owned(),
         };
@@ -236,23 +237,6 @@ impl Connection {
         Ok(Binding { session: dispatcher.share(client, session), dispatcher })
     }
 
-    async fn watch(&mut self, keys: &[Bytes]) -> Result<()> {
-        keys.iter().try_for_each(|key| check_key(key))?;
-        if Watch::size(&self.state.watches) + parser::size(keys) > MAX_WATCHED_BYTES {
-            return fail("the names of the watched keys exceed 1 MiB");
-        }
-        let versions = match self.call(Request::Versions(keys.to_vec()), false).await? {
-            Reply::Array(versions) => versions,
-            Reply::Error(error) => return Err(Fault::Reply(error)),
-            _ => return fail("the primary sent an invalid reply"),
-        };
-        for (key, version) in keys.iter().zip(versions) {
-            let version = if let Reply::Integer(version) = version { Some(version) } else { None };
-            self.state.watches.push(Watch(Bytes::copy_from_slice(key), version));
-        }
-        Ok(())
-    }
-
     async fn exec(&mut self) -> Result {
         let Transaction { commands, failed, .. } =
             self.state.transaction.take().ok_or("EXEC without MULTI")?;
@@ -260,19 +244,29 @@ impl Connection {
         if failed {
             return Err(Fault::Reply("EXECABORT Transaction discarded because of previous errors.".into()));
         }
+
+        // The messages of a script are published at the commit, so the others join them to keep their order.
+        let is_script =
+            |words: &Words| commands::find(words).is_ok_and(|found| found.0.access == Access::Script);
+        let has_scripts = commands.iter().any(is_script);
         let (mut remote, mut local, mut writes) = (Vec::new(), Vec::new(), false);
         for (index, mut words) in commands.into_iter().enumerate() {
-            if let Some(command) = find(&words[0]) {
+            if let Some(command) = find(&words[0]).filter(|command| !has_scripts || command.0 != "publish") {
                 local.push((index, command, words));
                 continue;
             }
-            writes |= commands::find(&words)?.0.access != Access::Read;
+
+            let command = commands::find(&words)?.0;
+            if command.name == "function" {
+                Box::pin(self.check_function_command(&words)).await?;
+            }
+            writes |= command.access != Access::Read;
             // The primary answers NOSCRIPT for a digest that stays unresolved.
             _ = self.resolve_script(&mut words);
             remote.push(words);
         }
         check_transaction_size(remote.iter().map(|words| parser::size(words)).sum())?;
-        let mut remote = match self.call(Request::Transaction(watches, remote), writes).await? {
+        let mut remote = match self.run_watched(watches, remote, writes).await? {
             Reply::Array(replies) => replies.into_iter(),
             aborted => return Ok(aborted),
         };

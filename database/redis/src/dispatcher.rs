@@ -4,7 +4,7 @@ use crate::batch::{BATCH_BYTES, Batch, Job, Outcome, Request, Sweep};
 use crate::limit::Usage;
 use crate::metrics::Labels;
 use crate::primary::PrimaryState;
-use crate::{Metrics, Server, Settings, memtable};
+use crate::{Metrics, Server, Settings, memtable, numbered};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -116,7 +116,7 @@ impl Dispatcher {
     /// Queues a job that the caller has authorized. It runs even if the result is dropped.
     pub fn submit(&self, job: Job) -> impl Future<Output = Result<Outcome, Error>> + use<> {
         let (responder, response) = oneshot::channel();
-        _ = if job.writes { &self.writes } else { &self.reads }.send((job, responder));
+        _ = if job.locks() { &self.writes } else { &self.reads }.send((job, responder));
         async {
             let stopped = |_| Err(Error::new("08007", "the worker has stopped"));
             response.await.unwrap_or_else(stopped)
@@ -197,6 +197,11 @@ impl Dispatcher {
     }
 }
 
+/// The module's own identity.
+pub fn unrestricted() -> Caller {
+    Caller::new(Identity::local("redis"), Default::default())
+}
+
 /// An unrestricted session, opened on first use.
 struct Link {
     host: Host,
@@ -215,7 +220,8 @@ impl Link {
             return Ok(outcomes);
         }
         session.set_reads_memtable(memtable::only_gets(&jobs));
-        session.call(Batch { jobs, script_timeout, database }).await
+        let number = numbered::number(session.database());
+        session.call(Batch { jobs, script_timeout, database, number }).await
     }
 
     async fn call<P: Procedure>(&mut self, procedure: P) -> Result<P::Output, Error> {
@@ -226,8 +232,7 @@ impl Link {
 
     async fn session(&mut self) -> Result<&mut Session, Error> {
         if self.session.is_none() {
-            let caller = Caller::new(Identity::local("redis"), Default::default());
-            let session = self.databases.connect(caller, &self.name).await?;
+            let session = self.databases.connect(unrestricted(), &self.name).await?;
             // The connections were not authorized for a later database of the same name.
             self.session = Some(session).filter(|session| session.id() == self.id);
         }

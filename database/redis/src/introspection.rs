@@ -82,7 +82,7 @@ impl Connection {
                 }
             }
             "echo" => args.bytes()?.into(),
-            "info" => self.info(args).await.into(),
+            "info" => Box::pin(self.info(args)).await?.into(),
             "config" if args.flag("get") => self.get_configuration(args).await?,
             "config" if args.flag("set") => self.set_configuration(args).await?,
             _ => self.subcommand(args)?,
@@ -116,15 +116,21 @@ impl Connection {
         })
     }
 
-    /// The figures of the selected database. A client that cannot open it, and has yet to select another,
-    /// sees none.
-    async fn usage(&mut self) -> Result<Usage> {
+    /// False if the client cannot open the default database, and has yet to select another.
+    async fn has_database(&mut self) -> Result<bool> {
         match self.bind().await {
             Err(Fault::Database(error)) if ["3D000", "28000", "42501"].contains(&error.sqlstate.as_str()) => {
-                return Ok(Usage::default());
+                Ok(false)
             }
-            bound => bound?,
-        };
+            bound => bound.map(|_| true),
+        }
+    }
+
+    /// The figures of the selected database.
+    async fn usage(&mut self) -> Result<Usage> {
+        if !self.has_database().await? {
+            return Ok(Usage::default());
+        }
         Ok(Usage::from_reply(&self.call(Usage::request(), false).await?))
     }
 
@@ -162,13 +168,21 @@ impl Connection {
         Ok(())
     }
 
-    async fn info(&mut self, args: &mut Args<'_>) -> String {
+    async fn info(&mut self, args: &mut Args<'_>) -> Result<String> {
         let wanted: Vec<_> = std::iter::from_fn(|| args.option()).collect();
         let is_shown = |title: &str| {
             let names = [title, "all", "default", "everything"];
             wanted.is_empty()
                 || wanted.iter().any(|wanted| names.iter().any(|name| name.eq_ignore_ascii_case(wanted)))
         };
+
+        // Counting keys takes linear time, and clients send a plain INFO whenever they connect.
+        let mut keyspace = None;
+        if wanted.iter().any(|wanted| ["keyspace", "all", "everything"].contains(&wanted.as_str())) {
+            let lines = if self.has_database().await? { self.keyspace().await? } else { Vec::new() };
+            keyspace = Some(("Keyspace", lines.join(" ")));
+        }
+
         let (mut memory, mut evicted) = (String::new(), String::new());
         if (is_shown("memory") || is_shown("stats"))
             && let Ok(Ok(usage)) = tokio::time::timeout(USAGE_TIMEOUT, Box::pin(self.usage())).await
@@ -201,10 +215,10 @@ impl Connection {
             ("Replication", "role:master connected_slaves:0".into()),
             ("Cluster", "cluster_enabled:0".into()),
         ];
-        let shown = sections.iter().filter(|(title, _)| is_shown(title));
+        let shown = sections.iter().filter(|(title, _)| is_shown(title)).chain(&keyspace);
         let text: Vec<_> = shown
             .map(|(title, fields)| format!("# {title}\r\n{}\r\n", fields.replace(' ', "\r\n")))
             .collect();
-        text.join("\r\n")
+        Ok(text.join("\r\n"))
     }
 }

@@ -8,6 +8,7 @@ mod accesses;
 mod args;
 mod batch;
 mod blocking;
+mod broker;
 mod cache;
 mod commands;
 mod connection;
@@ -21,10 +22,14 @@ mod limit;
 mod lua;
 mod memtable;
 mod metrics;
+mod missing_keys;
+mod numbered;
 mod parser;
 mod primary;
 mod pubsub;
+mod ranks;
 mod rdb;
+mod relay;
 mod reply;
 mod scripts;
 mod store;
@@ -32,6 +37,7 @@ mod store;
 mod tests;
 mod transfer;
 mod waiters;
+mod watch;
 
 use metrics::Metrics;
 use parking_lot::Mutex;
@@ -63,7 +69,8 @@ struct Server {
     host: Host,
     databases: Arc<Databases>,
     dispatchers: dispatcher::Dispatchers,
-    broker: Arc<pubsub::Broker>,
+    broker: Arc<broker::Broker>,
+    relay: Arc<relay::Relay>,
     scripts: Mutex<scripts::Scripts>,
     clients: Mutex<introspection::Clients>,
     metrics: Metrics,
@@ -83,11 +90,13 @@ impl Module for RedisModule {
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
         let listener = host.listener()?;
+        let broker = broker::Broker::start();
         let server = Arc::new(Server {
             host: host.clone(),
             databases: host.require()?,
             dispatchers: Default::default(),
-            broker: pubsub::Broker::start(host),
+            relay: relay::Relay::start(host, broker.clone()),
+            broker,
             scripts: Mutex::default(),
             clients: Mutex::default(),
             metrics: Metrics::register(host),

@@ -1,6 +1,6 @@
 //! A database's size limit: its stored settings, and the count of the bytes that the keys use.
 //!
-//! Triggers keep the count, so it stays correct when SQL changes the rows. They exist only while a limit is
+//! Triggers keep the count, so no command or cascade can miss it. They exist only while a limit is
 //! set, so a database without one pays nothing.
 
 use crate::args::{Args, integer, printable};

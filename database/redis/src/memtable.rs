@@ -34,6 +34,9 @@ pub async fn write(host: &Host, session: &mut Session, jobs: &[Job]) -> Result<O
             primary.record_access(&entry.key, now);
         }
         CACHE.lock().commit(changes, version);
+
+        let mut missing = primary.missing_keys.lock();
+        entries.iter().for_each(|entry| missing.remove(&entry.key));
     };
     let outcome = |job: &Job| Outcome { replies: vec![Reply::Ok; job.requests.len()], ..Outcome::default() };
     let is_committed = session.put_strings(&entries, on_commit).await?;

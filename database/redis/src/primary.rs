@@ -1,13 +1,15 @@
-//! In-memory state of a database's primary: the queues of blocked clients, and the access times of keys.
+//! In-memory state of a database's primary: the queues of blocked clients, the access times of keys, and the
+//! watched keys that are missing.
 //!
-//! Both are hints that decide an order, and never whether data exists. So they need no replication, and it is
-//! harmless that a rolled-back batch leaves its changes here.
+//! It decides an order or aborts a transaction, but never whether data exists. So it needs no replication, and it
+//! is harmless that a rolled-back batch leaves its changes here.
 
 use crate::accesses::Accesses;
 use crate::cache::CACHE;
+use crate::missing_keys::MissingKeys;
 use crate::waiters::Queues;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -23,8 +25,11 @@ pub struct PrimaryState {
     pub created: Instant,
     pub queues: Mutex<Queues>,
     pub accesses: Mutex<Accesses>,
+    pub missing_keys: Mutex<MissingKeys>,
     /// Whether the eviction policy of the last batch needs the access times.
     pub evicts_by_access: AtomicBool,
+    /// The ids of large collections that a read had to scan. The sweep builds their rank indexes.
+    pub unindexed: Mutex<BTreeSet<i64>>,
 }
 
 impl PrimaryState {
@@ -35,7 +40,9 @@ impl PrimaryState {
                 created: now,
                 queues: Mutex::default(),
                 accesses: Mutex::default(),
+                missing_keys: Mutex::default(),
                 evicts_by_access: AtomicBool::new(false),
+                unindexed: Mutex::default(),
             })
         };
         let mut all = DATABASES.lock();

@@ -1,10 +1,11 @@
 //! The keyspace tables, as commands on the primary see them. Expired keys are invisible here.
 
 use crate::MAX_MESSAGE_BYTES;
+use crate::broker::{Message, Origin};
 use crate::cache::{CACHE, Changes, Found};
 use crate::limit::{self, Limit};
 use crate::primary::PrimaryState;
-use crate::pubsub::Message;
+use crate::ranks;
 use crate::reply::{Fault, Reply, Result, fail};
 use crate::waiters::Waiter;
 use bytes::Bytes;
@@ -32,7 +33,9 @@ pub struct Key {
     pub kind: String,
     pub size: i64,
     pub expires_ms: Option<i64>,
-    version: Option<i64>,
+    pub version: Option<i64>,
+    /// The members that the current command has added or removed. [`Store::touch`] updates the rank index.
+    pub rank_changes: RefCell<Vec<ranks::Change>>,
 }
 
 impl Key {
@@ -53,6 +56,7 @@ impl Watch {
 
 pub struct Store<'a> {
     pub db: &'a Context<'a>,
+    pub origin: Origin,
     pub clock: Clock,
     /// Constant during a batch, so no key expires inside a transaction or script.
     pub now_ms: i64,
@@ -80,10 +84,11 @@ pub struct Store<'a> {
 }
 
 impl<'a> Store<'a> {
-    pub fn new(db: &'a Context<'a>, database: u64, writes: bool) -> Result<Self> {
-        let sql = "SELECT total(name = 'stead_redis_keys') > 0, total(name = ?1) > 0,
-            total(type = 'trigger' AND substr(name, 1, 12) != 'stead_redis_') > 0 FROM sqlite_schema";
-        let (has_tables, has_limit, has_triggers): (bool, bool, bool) =
+    pub fn new(db: &'a Context<'a>, origin: Origin, writes: bool) -> Result<Self> {
+        db.allow_redis_writes();
+        let database = origin.database;
+        let sql = "SELECT total(name = 'stead_redis_keys') > 0, total(name = ?1) > 0 FROM sqlite_schema";
+        let (has_tables, has_limit): (bool, bool) =
             db.prepare_cached(sql)?.query_row([limit::TABLE], |row| row.try_into())?;
         if writes && !has_tables {
             create_tables(db)?;
@@ -92,6 +97,7 @@ impl<'a> Store<'a> {
         let primary = PrimaryState::get(database, clock.instant());
         let store = Self {
             db,
+            origin,
             uptime_ms: (clock.instant() - primary.created).as_millis() as i64,
             primary,
             limit: Cell::default(),
@@ -112,10 +118,6 @@ impl<'a> Store<'a> {
         }
         let needs_accesses = store.limit.get().policy.needs_accesses();
         store.primary.evicts_by_access.store(needs_accesses, Ordering::Relaxed);
-        // A user's trigger may change any key.
-        if has_triggers {
-            store.invalidate_all();
-        }
         Ok(store)
     }
 
@@ -131,7 +133,7 @@ impl<'a> Store<'a> {
         self.changes.borrow_mut().add(name);
     }
 
-    pub fn invalidate_all(&self) {
+    fn invalidate_all(&self) {
         self.changes.borrow_mut().add_all();
     }
 
@@ -236,7 +238,7 @@ impl<'a> Store<'a> {
         let Some((id, kind, size, expires_ms, version)) = self.row(sql, (name, self.now_ms))? else {
             return Ok(Key::default());
         };
-        Ok(Key { id, kind, size, expires_ms, version })
+        Ok(Key { id, kind, size, expires_ms, version, rank_changes: RefCell::default() })
     }
 
     /// A key that is missing or has the type `kind`.
@@ -287,6 +289,7 @@ impl<'a> Store<'a> {
             let (original, tables) = (rusqlite::Connection::open_in_memory()?, definitions(self.db)?);
             create_tables(&original)?;
             if tables == definitions(&original)? {
+                ranks::drop_tables(self)?;
                 for (name, _) in tables {
                     self.db.execute_batch(&format!("DROP TABLE {name}"))?;
                 }
@@ -303,6 +306,7 @@ impl<'a> Store<'a> {
         } else {
             let sql = "UPDATE stead_redis_keys SET size = size + ?2, version = random() WHERE id = ?1";
             self.execute(sql, (key.id, added))?;
+            ranks::update(self, key, added)?;
         }
         Ok(())
     }
@@ -317,7 +321,8 @@ impl<'a> Store<'a> {
 
     pub fn set_expiry(&self, key: &Key, expires_ms: Option<i64>) -> Result<()> {
         let sql = "UPDATE stead_redis_keys SET expires_ms = ?2, version = random() WHERE id = ?1";
-        self.execute(sql, (key.id, expires_ms)).map(drop)
+        self.execute(sql, (key.id, expires_ms))?;
+        ranks::update(self, key, 0)
     }
 
     pub fn watch(&self, name: &Bytes) -> Result<Watch> {

@@ -4,7 +4,7 @@
 
 use crate::args::{Args, SYNTAX, printable};
 use crate::batch::Request;
-use crate::connection::{Binding, Connection};
+use crate::connection::Connection;
 use crate::parser::Words;
 use crate::reply::{Fault, Reply, Result, fail};
 use crate::store::Watch;
@@ -106,13 +106,6 @@ impl Connection {
             [Reply::Error(error), ..] => Err(Fault::Reply(error.clone())),
             _ => Ok(None),
         }
-    }
-
-    async fn submit_to(&mut self, database: &Binding, requests: &[(Request, bool)]) -> Result<Vec<Reply>> {
-        let selected = self.state.binding.replace(database.clone());
-        let replies = self.submit(requests).await;
-        self.state.binding = selected;
-        replies
     }
 }
 

@@ -2,8 +2,8 @@
 
 use super::{Access, Command, read, write};
 use crate::args::{Args, SYNTAX};
+use crate::broker::{Broker, Message};
 use crate::glob;
-use crate::pubsub::Message;
 use crate::reply::{Reply, Result, fail, replies};
 use crate::store::{Store, check_key};
 
@@ -27,13 +27,15 @@ pub const COMMANDS: &[Command] = &[
     read("keys", 2, keys),
     read("scan", -2, scan),
     read("randomkey", 1, randomkey),
-    read("dbsize", 1, dbsize),
+    read("dbsize", 1, |store, _| count_keys(store).map(Reply::from)),
     write("flushdb", -1, flush),
-    write("flushall", -1, flush),
+    // Only the client's node sends this, as its part of INFO.
+    read("info", 1, keyspace),
     read("time", 1, |store, _| {
         Ok([store.now_ms / 1000, store.now_ms % 1000 * 1000].iter().map(i64::to_string).collect())
     }),
-    // Only scripts reach these two. A connection handles them itself.
+    // A connection handles these itself, except in scripts and the transactions that have some.
+    write("flushall", -1, |_, _| fail("FLUSHALL is not allowed in a transaction or script; use FLUSHDB")),
     read("ping", 1, |_, _| Ok(Reply::Status("PONG".into()))),
     Command::new("publish", 3, Access::AtomicWrite, publish),
 ];
@@ -126,7 +128,8 @@ fn rename(store: &Store, args: &mut Args, overwrite: bool) -> Result {
     store.remove(to)?;
     store.record_access(to);
     let sql = "UPDATE stead_redis_keys SET key = ?2, version = random() WHERE id = ?1";
-    Ok(store.execute(sql, (key.id, &to[..]))?.into())
+    store.execute(sql, (key.id, &to[..]))?;
+    crate::ranks::update(store, &key, 0).map(|()| true.into())
 }
 
 /// The state of a SCAN, HSCAN, SSCAN or ZSCAN call. The cursor is the last row id that the client has seen.
@@ -196,18 +199,62 @@ fn keys(store: &Store, args: &mut Args) -> Result {
     scan.keys(store).map(Reply::Array)
 }
 
+/// Keys have no rank index, because SET would have to maintain it.
 fn randomkey(store: &Store, _: &mut Args) -> Result {
+    const PROBES: usize = 64;
+    const NEIGHBORS: usize = 256;
+
+    let first = store.number("SELECT min(id) FROM stead_redis_keys", ())?;
     let last = store.number("SELECT max(id) FROM stead_redis_keys", ())?;
-    let first_after = |cursor| {
-        let mut scan = Scan { cursor, names_only: true, pattern: b"*", kind: None, remaining: 1 };
-        scan.keys(store).map(|mut names| names.pop())
+    let random_id = || store.random(last - first + 1).map(|offset| first + offset);
+    let name = |id: i64| {
+        let sql =
+            "SELECT key FROM stead_redis_keys WHERE id = ?1 AND (expires_ms IS NULL OR expires_ms > ?2)";
+        store.row::<(Vec<u8>,)>(sql, (id, store.now_ms))
     };
-    Ok(first_after(store.random(last.max(1))?)?.or(first_after(0)?).into())
+
+    // An exact hit is uniform.
+    for _ in 0..PROBES {
+        if let Some((name,)) = name(random_id()?)? {
+            return Ok(name.into());
+        }
+    }
+
+    // Most ids are unused. The next key would nearly always be the one after the largest gap, so choose among many.
+    let sql = "SELECT id FROM stead_redis_keys
+        WHERE id BETWEEN ?1 AND ?2 AND (expires_ms IS NULL OR expires_ms > ?3) ORDER BY id";
+    let start = random_id()?;
+    let mut ids = Vec::new();
+    for (low, high) in [(start, last), (first, start - 1)] {
+        store.scan(sql, (low, high, store.now_ms), |(id,): (i64,)| {
+            ids.push(id);
+            Ok(ids.len() < NEIGHBORS)
+        })?;
+    }
+    if ids.is_empty() {
+        return Ok(Reply::Nil);
+    }
+
+    let id = ids[store.random(ids.len() as i64)? as usize];
+    Ok(name(id)?.map(|(name,)| name).into())
 }
 
-fn dbsize(store: &Store, _: &mut Args) -> Result {
+fn count_keys(store: &Store) -> Result<i64> {
     let sql = "SELECT (SELECT count(*) FROM stead_redis_keys) - count(*) FROM stead_redis_keys WHERE expires_ms <= ?1";
-    Ok(store.number(sql, [store.now_ms])?.into())
+    store.number(sql, [store.now_ms])
+}
+
+/// The figures for `INFO keyspace`, or nil for an empty database.
+fn keyspace(store: &Store, _: &mut Args) -> Result {
+    let keys = count_keys(store)?;
+    if keys == 0 {
+        return Ok(Reply::Nil);
+    }
+
+    let sql = "SELECT count(*), CAST(coalesce(avg(expires_ms - ?1), 0) AS INTEGER)
+        FROM stead_redis_keys WHERE expires_ms > ?1";
+    let (expires, average_ttl): (i64, i64) = store.row(sql, [store.now_ms])?.unwrap_or_default();
+    Ok(Reply::Status(format!("keys={keys},expires={expires},avg_ttl={average_ttl}")))
 }
 
 fn flush(store: &Store, args: &mut Args) -> Result {
@@ -217,7 +264,7 @@ fn flush(store: &Store, args: &mut Args) -> Result {
     store.clear().map(|()| Reply::Ok)
 }
 
-/// The message is delivered after the commit, so the number of receivers is not known yet.
+/// The message is delivered after the commit. As in a Valkey cluster, the reply counts this node's receivers.
 fn publish(store: &Store, args: &mut Args) -> Result {
     let (message, mut published) =
         (Message::new(args.bytes()?, args.bytes()?)?, store.published.borrow_mut());
@@ -226,6 +273,8 @@ fn publish(store: &Store, args: &mut Args) -> Result {
     {
         return fail("a script can publish at most 1000 messages and 1 MiB");
     }
+
+    let receivers = Broker::count_local(store.origin, &message.channel);
     published.push(message);
-    Ok(Reply::Integer(0))
+    Ok(receivers.into())
 }

@@ -13,6 +13,7 @@ mod members;
 mod object;
 mod sets;
 mod sort;
+mod sorted_range;
 mod sorted_sets;
 mod stream_info;
 mod streams;
@@ -105,13 +106,17 @@ pub fn find(words: &[Bytes]) -> Result<(&'static Command, Args<'_>)> {
 pub fn run(store: &Store, words: &[Bytes]) -> Result {
     let (command, mut args) = find(words)?;
     store.loaded.set(0);
-    if matches!(command.access, Access::Write | Access::AtomicWrite) {
+    let writes = matches!(command.access, Access::Write | Access::AtomicWrite);
+    if writes {
         // Any argument may be a key. A command that changes keys that it does not name invalidates them itself.
         words[1..].iter().for_each(|word| store.invalidate(word));
     }
     let mut work = || {
         crate::limit::admit(store, command, words)?;
         let reply = (command.handler)(store, &mut args)?;
+        if writes {
+            crate::missing_keys::remove_created(store, &words[1..])?;
+        }
         check_reply_size(reply.size()).map(|()| reply)
     };
     match (command.access, store.writable.get()) {

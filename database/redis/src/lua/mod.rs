@@ -200,7 +200,7 @@ fn call(store: &Store, values: &[Value]) -> Result {
     };
     let words = values.iter().map(word).collect::<Result<Vec<_>>>()?;
     let command = commands::find(&words)?.0;
-    if ["eval", "fcall", "function", "config"].iter().any(|prefix| command.name.starts_with(prefix)) {
+    if ["eval", "fcall", "function", "config", "info"].iter().any(|prefix| command.name.starts_with(prefix)) {
         return fail("This command is not allowed from script");
     }
     let reply = commands::run(store, &words)?;
