@@ -206,7 +206,7 @@ class Generator:
             self.matrix(depth - 1),
         )
         comparison, math_function = self.pick(*COMPARISONS), self.pick(*EXACT_MATH)
-        # A known difference, which has its own test.
+        # Stead refuses this, which has its own test.
         if math_function == "timestamp" and "offset" in one and "@" in one:
             math_function = "abs"
         op = self.pick("+", "-", "*", "/", "%", comparison, f"{comparison} bool")

@@ -284,7 +284,7 @@ impl Databases {
             return result;
         }
         match Recovery::new(self, name, id, &mut None).attempt(true).await? {
-            Ownership::Detached => Ok(()),
+            Ownership::Detached => self.restart_feeds(name, id).await,
             _ => result,
         }
     }

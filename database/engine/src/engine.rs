@@ -3,6 +3,7 @@
 use crate::backend::Options;
 use crate::cursors::{Cursors, Unfetched};
 use crate::primary::{Primary, WriteLock};
+use crate::serials::{self, Ids, Uncommitted};
 use crate::snapshot::SCHEMA_COOKIE;
 use crate::sql::{Spellings, Translator};
 use crate::vfs::{self, File};
@@ -31,6 +32,7 @@ pub struct Control {
     suspended: AtomicBool,
     /// One more than the progress calls that an inline request has left. Zero for other requests.
     inline_calls: AtomicU8,
+    pub redis_tables: sandbox::RedisTables,
 }
 
 impl Control {
@@ -109,6 +111,10 @@ pub struct Engine {
     system: Option<Caller>,
     schema_cookie: [u8; 4],
     pub lock: Option<WriteLock>,
+    /// The ids that the running request has inserted.
+    pub inserted: Arc<Mutex<Ids>>,
+    /// Those of the primary, if there is one.
+    pub serials: Option<Arc<Mutex<Uncommitted>>>,
 }
 
 fn execute(connection: &Connection, sql: &str) -> rusqlite::Result<()> {
@@ -139,6 +145,8 @@ impl Engine {
         Self {
             translator: Translator::new(spellings.unwrap_or_default()).into(),
             databases,
+            inserted: Arc::default(),
+            serials: view.primary.as_ref().map(|primary| primary.serials.clone()),
             connection: None,
             view: Arc::new(Mutex::new(view)),
             control,
@@ -151,6 +159,13 @@ impl Engine {
 
     pub fn in_transaction(&self) -> bool {
         self.connection.as_ref().is_some_and(|connection| !connection.is_autocommit())
+    }
+
+    /// Whether the open transaction has started to write.
+    pub fn has_written(&self) -> bool {
+        self.connection
+            .as_ref()
+            .is_some_and(|connection| matches!(state(connection), Ok(TransactionState::Write)))
     }
 
     pub fn take_unfetched(&mut self) -> Unfetched {
@@ -176,6 +191,7 @@ impl Engine {
         let (mut connection, host) =
             (Connection::open_with_flags_and_vfs(path, flags, file_system)?, &self.databases.host);
         sandbox::configure(&connection)?;
+        serials::observe(&mut connection, self.inserted.clone())?;
         let observe = self.translator.borrow().attach(&connection, host.context().rng.clone())?;
         for (_, Extension(install)) in host.registry().declared() {
             install(&connection)?;
@@ -190,7 +206,11 @@ impl Engine {
             connection.execute_batch("PRAGMA query_only = 1")?;
         }
         let (control, fixed) = (self.control.clone(), self.system.is_some());
+        let session = self.control.clone();
         connection.authorizer(Some(move |context: rusqlite::hooks::AuthContext<'_>| {
+            if session.redis_tables.refuses(&context) {
+                return rusqlite::hooks::Authorization::Deny;
+            }
             observe(&context.action);
             sandbox::authorize(&context, fixed)
         }))?;
@@ -198,8 +218,8 @@ impl Engine {
         Ok(connection)
     }
 
-    /// Runs a request. `atomic` work gets a transaction or savepoint of its own.
-    pub fn run(&mut self, options: Options, atomic: bool, work: &mut Work) -> Outcome {
+    /// The part of [`Self::run`] that does not concern serial ids.
+    pub fn run_request(&mut self, options: Options, atomic: bool, work: &mut Work) -> Outcome {
         let (view, mut committed) = (self.view.clone(), false);
         self.control.suspended.store(false, Ordering::Relaxed);
         view.lock().reads_memtable = options.reads_memtable;
@@ -251,6 +271,7 @@ impl Engine {
             translator: &self.translator,
             view: &self.view,
             now: self.databases.host.context().now(),
+            forced_recursion: false.into(),
         };
         let result = catch_unwind(AssertUnwindSafe(|| is_current && work(&context).is_ok()));
         self.control.inline_calls.store(0, Ordering::Relaxed);
@@ -312,19 +333,22 @@ impl Engine {
         if atomic {
             execute(connection, "SAVEPOINT stead")?;
         }
-        let mut result = work(&Context {
+        let context = Context {
             connection,
             control: &self.control,
             cursors: &self.cursors,
             translator: &self.translator,
             view: &self.view,
             now,
-        });
+            forced_recursion: false.into(),
+        };
+        let mut result = work(&context);
         if result.as_ref().is_err_and(|error| error.is("57014")) {
             result = self.control.check().and(result);
         }
         // Ending the transaction must not be interrupted.
         self.control.suspended.store(true, Ordering::Relaxed);
+        context.restore_recursion()?;
         let wants_write = self.view.lock().wants_write;
         if atomic && result.is_ok() && !wants_write {
             result = execute(connection, "RELEASE stead").map_err(Error::from);

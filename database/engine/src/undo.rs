@@ -1,6 +1,8 @@
 //! Moves a database to the trash, or back to an earlier state. Both first stop its primary, so that the last checkpoint
 //! has every acknowledged transaction.
 
+mod feeds;
+
 use crate::admin::committed;
 use crate::history::checkpoints;
 use crate::routing::{ROUTE_TIMEOUT, Route};
@@ -144,6 +146,7 @@ impl Databases {
                 )?;
                 transaction.append(name, &Rewound { to })?;
                 if committed(transaction).await? {
+                    self.restart_feeds(name, latest.id).await?;
                     return Ok(undo);
                 }
             }

@@ -16,6 +16,10 @@ pub fn declare(manifest: Manifest) -> Manifest {
             "This permanently deletes the points that are older than {keep}."))
         .declare(Confirmation::destroys("series retention --keep",
             "This permanently deletes the points that are older than {keep}. A shorter policy waits for the trash period."))
+        .declare(Confirmation::destroys("series retention --keep_rollups",
+            "This permanently deletes the rollups that are older than {keep_rollups}. A shorter policy waits for the trash period."))
+        .declare(Confirmation::destroys("series retention --rollup",
+            "This sets the width of rollups to {rollup}. Details that a rollup lacks are lost when the points expire."))
         .sentences("", &[
             ("content-stored", "stored attachment {subject} ({blob.size:size})"),
             ("content-marked?unused", "~found attachment {subject} unused"),

@@ -66,14 +66,15 @@ fn at_most(value: f64, bound: f64) -> f64 {
     -at_least(-value, -bound)
 }
 
+fn to_date(seconds: f64) -> Option<DateTime> {
+    UNIX_EPOCH.checked_add(SignedDuration::from_secs(seconds as i64)).ok().filter(|_| !seconds.is_nan())
+}
+
 impl MapFunction {
     fn apply(self, value: f64, [first, second]: [f64; 2], time: i64) -> Option<f64> {
         Some(match self {
             Self::Math(function) => function(value),
-            Self::Date(part) => match UNIX_EPOCH.checked_add(SignedDuration::from_secs(value as i64)) {
-                Ok(time) if !value.is_nan() => part(time).into(),
-                _ => f64::NAN,
-            },
+            Self::Date(part) => part(to_date(value)?).into(),
             Self::Round => {
                 // Dividing by the inverse gives 0.3 where multiplying by 0.1 gives 0.30000000000000004.
                 let inverse = 1.0 / first;
@@ -124,6 +125,13 @@ impl Evaluator<'_> {
         let (mut columns, parameters) = (self.vector(input, grid)?, self.parameters(parameters, grid)?);
         for column in &mut columns {
             self.work(grid.count)?;
+            if matches!(function, MapFunction::Date(_))
+                && let Some((_, value)) = column.iter().find(|(_, value)| to_date(*value).is_none())
+            {
+                let message = format!("{value:e} is not a time in seconds between the years -9999 and 9999");
+                return Err(Error::Execution(message));
+            }
+
             column.labels.drop_name();
             column.update(|step, value| function.apply(value, parameters[step], grid.time(step)));
         }

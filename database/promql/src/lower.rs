@@ -308,7 +308,13 @@ impl Lowering {
         let parameters = parameters.iter().map(|parameter| self.scalar(parameter));
         let parameters = parameters.collect::<Result<_, _>>()?;
         Ok(match *self.vector(vector)? {
-            Vector::Selector(selector) if name == "timestamp" => Vector::SampleTimes(selector),
+            Vector::Selector(selector) if name == "timestamp" => {
+                // Prometheus 2.42 ignores the offset here, although it applies it everywhere else.
+                if selector.shift.at.is_some() && selector.shift.offset_ms != 0 {
+                    return Err(unsupported("timestamp of a selector with both offset and @"));
+                }
+                Vector::SampleTimes(selector)
+            }
             vector => Vector::Map(function, vector.into(), parameters),
         })
     }

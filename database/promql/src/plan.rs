@@ -151,6 +151,8 @@ pub struct RangeFunction {
     pub keeps_name: bool,
     /// Its parameters must be between 0 and 1.
     pub takes_factors: bool,
+    /// It divides by the time between this many of the last samples. Zero if it does not divide by time.
+    pub timed_samples: usize,
 }
 
 /// The input of a [`RangeFunction`] for one series and step.

@@ -49,6 +49,11 @@ pub fn by_name(name: &str) -> Option<RangeFunction> {
         // `absent_over_time` discards the labels, which therefore must not collide.
         keeps_name: matches!(name, "last_over_time" | "absent_over_time"),
         takes_factors: name == "double_exponential_smoothing",
+        timed_samples: match name {
+            "irate" => 2,
+            "rate" | "increase" | "delta" | "deriv" | "predict_linear" => usize::MAX,
+            _ => 0,
+        },
     })
 }
 

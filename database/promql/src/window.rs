@@ -172,6 +172,15 @@ impl<'a> Evaluator<'a> {
                 {
                     return Err(Error::Execution("smoothing factors must be between 0 and 1".into()));
                 }
+                if let [first, .., last] = &samples[samples.len().saturating_sub(function.timed_samples)..]
+                    && first.0 == last.0
+                {
+                    let labels = &column.labels;
+                    let message =
+                        format!("cannot compute a rate from samples of {labels} in one millisecond");
+                    return Err(Error::Execution(message));
+                }
+
                 evaluator.work(samples.len())?;
                 column.set(step, (function.apply)(&Window { samples, start, end, time, parameters }));
             }

@@ -34,6 +34,8 @@ pub struct Cursor {
 
 pub enum PageField<'a> {
     Position,
+    /// Whether more changes follow the page.
+    Truncated,
     Constant(String),
     Changes(Vec<(String, ChangeField<'a>)>),
 }
@@ -91,7 +93,12 @@ pub fn enable(catalog: &Catalog, table: &Table) -> Result<Step> {
         // The log is complete for this table only after its latest start record.
         "CREATE INDEX IF NOT EXISTS stead_changes_starts ON stead_changes (source) WHERE operation = 'start'"
             .into(),
-        format!("INSERT INTO stead_changes (source, operation) VALUES ({}, 'start')", literal(&label)),
+        // A new log starts at the time in microseconds, above the positions of one that a rewind has removed.
+        format!(
+            "INSERT INTO stead_changes (position, source, operation)
+             VALUES (iif({LAST} = 0, CAST(unixepoch('subsec') * 1000000 AS INTEGER), NULL), {}, 'start')",
+            literal(&label)
+        ),
         trigger("insert", log("'insert'", &new, "1")),
         trigger(
             "update",
@@ -119,8 +126,15 @@ fn script(statements: impl IntoIterator<Item = String>) -> Step {
 
 /// The offset of the positions that clients see. Fibonacci hashing puts the ranges of different databases far apart,
 /// even if one is a copy of the other. It has 52 bits, so that JavaScript represents positions exactly.
-fn origin(catalog: &Catalog) -> u64 {
-    catalog.database_id.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 12
+fn origin(catalog: &Catalog, table: &Table, label: &str) -> u64 {
+    const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
+
+    let mut origin = catalog.database_id.wrapping_mul(GOLDEN_RATIO);
+    // A renamed table may have replaced another, whose followers must not continue in its feed.
+    if label != table.name {
+        origin = label.bytes().fold(origin, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(GOLDEN_RATIO));
+    }
+    origin >> 12
 }
 
 /// Reads one page. The step's summary is the position to continue from.
@@ -138,7 +152,8 @@ pub fn page(
         return Err(Error::invalid(format!("The limit of a change feed must be between 1 and {MAX_PAGE}")));
     }
     let sql = |text: String| Sql::new(text, vec![cursor.after.map_or(Value::Null, Value::Integer)]);
-    let (origin, label) = (origin(catalog), literal(label));
+    let origin = origin(catalog, table, label);
+    let label = literal(label);
     let start =
         format!("(SELECT max(position) FROM stead_changes WHERE source = {label} AND operation = 'start')");
     let after = format!("iif(?1 = 0, coalesce({start}, -1), ?1 - {origin})");
@@ -146,13 +161,15 @@ pub fn page(
         format!("FROM stead_changes WHERE position > {after} AND source = {label} ORDER BY position");
     let next = || {
         sql(format!(
-            "SELECT {origin} + coalesce((SELECT position {changes} LIMIT 1 OFFSET {limit} - 1), {LAST})"
+            "SELECT {origin} + coalesce((SELECT position {changes} LIMIT 1 OFFSET {limit} - 1), {LAST}),
+                (SELECT position {changes} LIMIT 1 OFFSET {limit}) IS NOT NULL"
         ))
     };
     let mut fields = Vec::new();
     for (key, field) in selection {
         let output = match field {
             PageField::Position => Output::Column(0, Kind::Integer),
+            PageField::Truncated => Output::Column(1, Kind::Boolean),
             PageField::Constant(text) => Output::Json(json_string(text)),
             PageField::Changes(selection) => {
                 let text = format!(

@@ -78,7 +78,11 @@ impl History {
             }
         }
         if batch.points() > 0 {
-            self.open().await?.call(batch).await?;
+            let refusals = self.models.write_points(&mut self.open().await?, batch).await?;
+            // Another attempt would be refused too.
+            if let Err(error) = refusals.into_result() {
+                tracing::warn!("cannot record some of the node's metrics: {error}");
+            }
         }
         Ok(until)
     }

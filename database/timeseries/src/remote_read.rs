@@ -143,7 +143,15 @@ impl Server {
         let (mut result, mut after) = (Vec::new(), None);
         loop {
             let procedure = Export::new(matchers.clone(), range, after);
-            let (page, has_more) = self.models.read_series(session, procedure).await.map_err(refusal)?.data;
+            let outcome = self.models.read_series(session, procedure).await.map_err(refusal)?;
+            // The protocol cannot mark a result as incomplete.
+            if !outcome.warnings.is_empty() {
+                let message = "retention has merged samples of this range into rollups, which remote read \
+                               cannot return; select a later range, or query Stead with PromQL";
+                return Err(Refusal(StatusCode::UNPROCESSABLE_ENTITY, message.into()));
+            }
+
+            let (page, has_more) = outcome.data;
             after = page.last().map(|(labels, _)| labels.clone());
             result = blocking(move || encode(page, result)).await;
             if result.len() > budget {

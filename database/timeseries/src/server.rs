@@ -14,7 +14,7 @@ use stead_database::{Databases, Error, MAX_VALUE_BYTES};
 use stead_metrics::CompletedRequest;
 use stead_metrics::prometheus_client::metrics::counter::Counter;
 use stead_models::Models;
-use stead_models::series::parse_lines;
+use stead_models::series::{Refusals, parse_lines};
 use stead_module::api::query_value;
 use stead_module::auth::{Caller, ObjectError};
 use stead_module::net::{Peer, Service, listen};
@@ -235,16 +235,26 @@ impl Server {
         let (precision, now) = (parameter("precision"), self.host.context().now());
         let encoding = header_text(parts, header::CONTENT_ENCODING).to_ascii_lowercase();
         let decode = move || match format {
-            Format::Lines => Ok(parse_lines(&decompress(body, &encoding)?, precision.as_deref(), now)?),
+            Format::Lines => {
+                let batch = parse_lines(&decompress(body, &encoding)?, precision.as_deref(), now)?;
+                Ok((batch, Refusals::default()))
+            }
             Format::RemoteWrite => Ok::<_, Refusal>(remote_write::decode(&decompress(body, "snappy")?)?),
         };
-        let batch = blocking(decode).await?;
-        let points = batch.points();
-        if points > 0 {
-            session.call(batch).await?;
+        let (batch, mut refusals) = blocking(decode).await?;
+
+        let mut stored = batch.points();
+        if stored > 0 {
+            let refused_points = self.models.write_points(&mut session, batch).await?;
+            stored = stored.saturating_sub(refused_points.count());
+            refusals.merge(refused_points);
         }
-        self.points.inc_by(points as u64);
-        Ok(())
+        self.points.inc_by(stored as u64);
+
+        // After a 400, Prometheus logs the message and moves on. InfluxDB's clients do so after "partial write".
+        refusals
+            .into_result()
+            .map_err(|error| bad_request(format!("partial write: {error}; {stored} stored")))
     }
 
     pub async fn authenticate(&self, peer: Peer, parts: &Parts) -> Result<Caller, Refusal> {

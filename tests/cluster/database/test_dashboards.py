@@ -86,7 +86,7 @@ def test_names_of_line_protocol_data(db):
         {"__name__": "my_cpu", "__name___": "x", "a_b": "2", "a_b_": "1"}
     ]
     assert client.values("my_cpu_idle + my_cpu + my_cpu_ok", 1) == ["4"]
-    assert client.data("query", query="m_v[1m]", time=0.001)["result"][0]["values"] == [[0.001, "2"]]
+    assert client.data("query", query="m_v[1m]", time=0.001)["result"][0]["values"] == [[0.001, "1"], [0.001, "2"]]
     output = db.command("series", "promql", "-m_v", "--from", "1970-01-01", "--to", "1970-01-01 00:02", "--step", "1m")
     assert [line.split() for line in output.splitlines()[1:]] == [
         ["{}", f"1970-01-01T00:0{n}:00Z", "-2"] for n in (1, 2)

@@ -53,12 +53,14 @@ def test_generated_queries(db, reference, count):
     assert outcomes["equal"] > count / 2, outcomes
 
 
-def test_timestamp_applies_both_modifiers_unlike_prometheus(db, reference):
-    at = START + 600
-    query, selector = "timestamp({} @ {})".format, 'up{job="api", instance="a:1"}'
-    shifted = query(f"{selector} offset -2m", at)
-    assert Client.of(db).values(shifted, at) == reference.values(query(selector, at + 120), at) != []
-    assert reference.values(shifted, at) != reference.values(query(selector, at + 120), at)
+def test_queries_that_prometheus_answers_differently_are_refused(db):
+    client = Client.of(db)
+    status, body = client.call("query", query=f"timestamp(up offset -2m @ {START})", time=START)
+    assert status == 400 and "both offset and @" in body["error"]
+
+    for value in ["1e15", "NaN", "-Inf"]:
+        status, body = client.call("query", query=f"year(vector({value}))")
+        assert status == 422 and "is not a time" in body["error"]
 
 
 def test_discovery(db, reference):

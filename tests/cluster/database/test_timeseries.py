@@ -103,11 +103,11 @@ def test_rollups_stay_correct_with_late_points(db):
     rng, now, points = random.Random(22), int(time.time()), {}
     functions = {"sum": sum, "min": min, "max": max, "count": len, "last": lambda values: values[-1]}
     functions["mean"] = lambda values: sum(values) / len(values)
-    db.command("series", "retention", "--keep", "1d", "--rollup", "1h", "--keep-rollups", "30d")
-    db.run("series.retention", measurement="kept", keep="forever")
-    db.run("series.retention", measurement="dropped", keep="1d")
     db.run("series.write", lines="kept v=1 0\ndropped v=1 0\nancient v=1 0")
-    times = rng.sample(range(now - DAY - 5 * HOUR, now - DAY + 5 * HOUR), 300)
+    db.command("series", "retention", "--keep", "1d", "--rollup", "1h", "--keep-rollups", "30d", "--free-now")
+    db.run("series.retention", measurement="kept", keep="forever")
+    db.run("series.retention", measurement="dropped", rollup="none", free_now=True, keep="1d")
+    times = sorted(rng.sample(range(now - DAY - 8 * HOUR, now - DAY + 2 * HOUR), 300))
     for start in range(0, len(times), 100):
         batch = {moment: rng.randrange(100) for moment in times[start : start + 100]}
         points |= batch
@@ -174,7 +174,8 @@ def test_own_metrics_survive_a_restart_and_the_leader_applies_retention(cluster,
     monkeypatch.setenv("STEAD_TEST_TIMER_DIVISOR", "100")
     node = cluster.found("--enable", "timeseries")
     db = Database(node)
-    db.transaction({"op": "series.retention", "keep": "1d"}, {"op": "series.write", "lines": "old v=1 0\nnew v=1"})
+    db.run("series.write", lines="old v=1 0\nnew v=1")
+    db.run("series.retention", keep="1d", free_now=True)
     wait_for(lambda: db.sql("select measurement from stead_samples") == [["new"]])
     before = wait_for(history)
     assert before["rss_bytes"][0][1] > 1 << 20 and "requests" in before

@@ -145,7 +145,7 @@ pub enum Series {
     Promql(In<PromqlQuery>),
     /// Show, set or remove retention policies and rollups
     #[command(
-        after_help = "Example:\n  stead series retention shop --keep 7d --rollup 1h --keep-rollups 365d"
+        after_help = "Examples:\n  stead series retention shop --keep 7d --rollup 1h --keep-rollups 365d\n  stead series retention shop --rollup none\n\nAn option that you omit keeps its value."
     )]
     Retention(In<SeriesRetention>),
     /// Apply the retention policies now

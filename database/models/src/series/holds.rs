@@ -2,11 +2,11 @@
 //!
 //! The holds are rows of the database, so that they commit, branch and rewind together with its policies.
 
-use super::retention::DEFAULT_POLICY;
+use super::policy::{DEFAULT_POLICY, Policy};
 use super::times;
 use crate::store::{Store, ensure, exists};
 use stead_database::Error;
-use stead_database::rusqlite::OptionalExtension;
+use stead_database::rusqlite::Connection;
 use stead_event::Timestamp;
 
 const TABLE: &str = "stead_retention_holds";
@@ -27,13 +27,12 @@ pub struct Ages {
 impl Ages {
     /// The ages in the policy that applies to a measurement.
     pub fn of(db: &Store<'_>, measurement: &str) -> Result<Self, Error> {
-        let sql =
-            "SELECT keep, keep_rollups, rollup IS NOT NULL FROM stead_retention WHERE measurement IN (?1, ?2)
-                   ORDER BY measurement = ?2 LIMIT 1";
-        let policy: Option<(Option<i64>, Option<i64>, bool)> =
-            db.query_row(sql, (measurement, DEFAULT_POLICY), |row| row.try_into()).optional()?;
-        let (points, rollups, has_rollups) = policy.unwrap_or_default();
-        Ok(Self { points: points.unwrap_or(FOREVER), rollups: rollups.unwrap_or(FOREVER), has_rollups })
+        let policy = Policy::of(db, measurement)?;
+        Ok(Self {
+            points: policy.keep.unwrap_or(FOREVER),
+            rollups: policy.keep_rollups.unwrap_or(FOREVER),
+            has_rollups: policy.rollup.is_some(),
+        })
     }
 }
 
@@ -96,7 +95,7 @@ pub fn until(db: &Store<'_>, measurement: &str) -> Result<Option<Timestamp>, Err
 /// An SQL expression for the age in force: a column of `policy`, or a longer one that is held for the series `s`.
 ///
 /// Its parameter is the retention time. Like the column, it is null if nothing expires.
-pub fn age_in_force(db: &Store<'_>, column: &str) -> Result<String, Error> {
+pub fn age_in_force(db: &Connection, column: &str) -> Result<String, Error> {
     if !exists(db, TABLE)? {
         return Ok(format!("policy.{column}"));
     }

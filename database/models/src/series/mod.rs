@@ -3,8 +3,10 @@
 //! Every point is either in `stead_points` or summarized in `stead_rollups`, never in both. Queries combine the two.
 //! SQLite cannot store NaN, so such samples are in `stead_nans`. Only the Prometheus APIs read them.
 
+mod admission;
 mod holds;
 mod lines;
+mod policy;
 pub mod prometheus;
 pub(crate) mod promql;
 mod query;
@@ -12,17 +14,22 @@ mod retention;
 mod summary;
 pub(crate) mod times;
 
+pub(crate) use admission::GUARD;
+pub use admission::Refusals;
 pub use lines::{fuzz_lines, parse_lines};
+pub use policy::SeriesRetention;
 pub use query::{SeriesList, SeriesQuery};
-pub use retention::{SeriesExpire, SeriesRetention};
+pub use retention::SeriesExpire;
 
+use crate::Models;
 use crate::store::{Store, ensure, require_at_most};
+use admission::Admission;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 use stead_database::rusqlite::OptionalExtension;
-use stead_database::{Context, Error, Procedure, Value};
+use stead_database::{Context, Error, Procedure, Session, Value};
 
 const MAX_POINTS: usize = 500_000;
 const MAX_SERIES: usize = 50_000;
@@ -83,12 +90,22 @@ struct Series {
     nans: Vec<(i64, bool)>,
 }
 
-/// Points that are written together or not at all. A later point replaces one with the same series and time.
+impl Series {
+    fn times(&self) -> impl Iterator<Item = i64> {
+        let points = self.points.iter().map(|(time, _)| *time);
+        points.chain(self.nans.iter().map(|(time, _)| *time))
+    }
+}
+
+/// Points that are written in one transaction. A later point replaces one with the same series and time.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Batch {
     series: Vec<Series>,
     points: usize,
     key_bytes: usize,
+    /// The retention time in nanoseconds. A caller that sets it accepts a partial write.
+    #[serde(default)]
+    partial_at: Option<i64>,
 }
 
 impl Batch {
@@ -127,31 +144,65 @@ impl Batch {
     }
 }
 
+impl Models {
+    /// Stores the points of a batch that can be stored, and reports the others.
+    pub async fn write_points(&self, session: &mut Session, mut batch: Batch) -> Result<Refusals, Error> {
+        batch.partial_at = Some(times::nanos(self.host.context().retention_now()));
+        Ok(session.call(batch).await?.unwrap_or_default())
+    }
+}
+
 impl Procedure for Batch {
     const NAME: &'static str = "models.points";
-    type Output = ();
+    /// `None` has the encoding of the empty result of older releases.
+    type Output = Option<Refusals>;
 
     fn writes(&self) -> bool {
         true
     }
 
-    fn run(&self, db: &Context<'_>) -> Result<(), Error> {
+    fn run(&self, db: &Context<'_>) -> Result<Self::Output, Error> {
+        match self.partial_at {
+            Some(now) => self.store(db, now).map(Some),
+            None => self.store(db, times::nanos(db.now()))?.into_result().map(|()| None),
+        }
+    }
+}
+
+impl Batch {
+    /// Skips the points that are refused at the retention time `now`.
+    fn store(&self, db: &Context<'_>, now: i64) -> Result<Refusals, Error> {
         ensure(db, "stead_series", SCHEMA)?;
+        if self.series.iter().any(|series| !series.nans.is_empty()) {
+            ensure(db, "stead_nans", NANS_SCHEMA)?;
+        }
+
+        let mut admission = Admission::new(db, now)?;
         let mut find = db.prepare_cached(
             "SELECT id FROM stead_series WHERE measurement = ?1 AND field = ?2 AND tags = ?3",
         )?;
         let mut create =
             db.prepare_cached("INSERT INTO stead_series(measurement, field, tags) VALUES (?1, ?2, ?3)")?;
         let mut rows = Vec::with_capacity(self.points);
+
         for series in &self.series {
             let key = (&series.measurement, &series.field, &series.tags);
-            let id: i64 = match find.query_row(key, |row| row.get(0)).optional()? {
+            let known: Option<i64> = find.query_row(key, |row| row.get(0)).optional()?;
+            let refused = admission.check(series, known)?;
+            let is_admitted = |time: &i64| refused.binary_search(time).is_err();
+            let id = match known {
                 Some(id) => id,
+                None if refused.len() == series.times().count() => continue,
                 None => create.insert(key)?,
             };
-            rows.extend(series.points.iter().map(|(time, value)| (id, *time, value)));
-            insert_nans(db, id, &series.nans)?;
+
+            let points = series.points.iter().filter(|(time, _)| is_admitted(time));
+            rows.extend(points.map(|(time, value)| (id, *time, value)));
+            for nan in series.nans.iter().filter(|(time, _)| is_admitted(time)) {
+                insert_nan(db, id, *nan)?;
+            }
         }
+
         // Inserting in key order visits each page once. The sort is stable, so the last duplicate wins.
         rows.sort_by_key(|(id, time, _)| (*id, *time));
         let (full, rest) = rows.split_at(rows.len() - rows.len() % INSERT_ROWS);
@@ -170,23 +221,24 @@ impl Procedure for Batch {
                 insert.raw_execute()?;
             }
         }
-        Ok(())
+        Ok(admission.refusals)
     }
 }
 
-fn insert_nans(db: &Context<'_>, series: i64, nans: &[(i64, bool)]) -> Result<(), Error> {
-    if !nans.is_empty() {
-        ensure(db, "stead_nans", NANS_SCHEMA)?;
-        let mut insert = db.prepare_cached("INSERT OR REPLACE INTO stead_nans VALUES (?1, ?2, ?3)")?;
-        for (time, is_stale) in nans {
-            db.check()?;
-            insert.execute((series, time, is_stale))?;
-        }
+fn insert_nan(db: &Context<'_>, series: i64, (time, is_stale): (i64, bool)) -> Result<(), Error> {
+    db.check()?;
+    db.prepare_cached("INSERT OR REPLACE INTO stead_nans VALUES (?1, ?2, ?3)")?
+        .execute((series, time, is_stale))?;
+
+    // A point at the same time would hide the NaN. A staleness marker is no value, and replaces none.
+    if !is_stale {
+        db.prepare_cached("DELETE FROM stead_points WHERE series = ?1 AND time = ?2")?
+            .execute((series, time))?;
     }
     Ok(())
 }
 
-/// Writes points.
+/// Writes all points, or none if one of them is refused.
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SeriesWrite {
@@ -199,7 +251,7 @@ pub struct SeriesWrite {
 impl SeriesWrite {
     pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
         let batch = parse_lines(self.lines.as_bytes(), self.precision.as_deref(), db.now())?;
-        batch.run(db)?;
+        batch.store(db, times::nanos(db.retention_now))?.into_result()?;
         Ok(json!({ "written": batch.points }))
     }
 }

@@ -1,113 +1,20 @@
-//! Retention and rollups.
+//! Applies retention policies, and builds rollups.
 //!
-//! A point is merged into its rollup in the transaction that deletes it. Late points, overwrites of retained points
-//! and points written with SQL therefore need no special handling, and rollups cost nothing at ingest.
+//! A point is merged into its rollup in the transaction that deletes it. Until then, it can be overwritten.
 
+use super::policy::DEFAULT_POLICY;
 use super::summary::{POINTS, ROLLUPS, Summary};
-use super::{SCHEMA, holds, times};
-use crate::store::{Store, ensure, exists};
+use super::{holds, times};
+use crate::store::{Store, exists};
 use clap::Args;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
-use std::time::Duration;
 use stead_database::Error;
 use stead_database::rusqlite::OptionalExtension;
 
 /// Rows that one operation deletes, which bounds how long it blocks writers.
 const MAX_DELETED: usize = 100_000;
-/// The measurement of the policy that applies where no other does.
-pub(super) const DEFAULT_POLICY: &str = "*";
-
-/// Sets or removes a retention policy, and returns all policies. Without `keep` or `remove`, changes nothing.
-#[derive(Args, Default, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct SeriesRetention {
-    /// The measurement (default: all that have no policy of their own)
-    #[arg(long)]
-    pub measurement: Option<String>,
-    /// The age at which points are deleted, such as 30d, or `forever`
-    #[arg(long, value_name = "DURATION")]
-    pub keep: Option<String>,
-    /// Summarize deleted points in buckets of this width, such as 1h
-    #[arg(long, value_name = "DURATION")]
-    pub rollup: Option<String>,
-    /// The age at which rollups are deleted (default: never)
-    #[arg(long, value_name = "DURATION")]
-    pub keep_rollups: Option<String>,
-    /// Remove the policy
-    #[arg(long)]
-    #[serde(default)]
-    pub remove: bool,
-    /// Apply a shorter policy without waiting for the trash period
-    #[arg(long, requires = "keep")]
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub free_now: bool,
-}
-
-impl SeriesRetention {
-    pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
-        let parse = |text: &Option<String>| {
-            text.as_deref().filter(|text| *text != "forever").map(times::duration).transpose()
-        };
-        let (keep, rollup, keep_rollups) =
-            (parse(&self.keep)?, parse(&self.rollup)?, parse(&self.keep_rollups)?);
-        if (rollup.is_some() && keep.is_none())
-            || (keep_rollups.is_some() && (rollup.is_none() || keep_rollups < keep))
-        {
-            return Err(Error::invalid(
-                "rollups require a bucket width and a finite age for points, and must be kept longer than points",
-            ));
-        }
-        let measurement = self.measurement.as_deref().unwrap_or(DEFAULT_POLICY);
-        match (self.keep.is_some(), self.remove) {
-            (true, true) => return Err(Error::invalid("a policy cannot be both set and removed")),
-            (true, false) => {
-                ensure(db, "stead_series", SCHEMA)?;
-                let old = holds::Ages::of(db, measurement)?;
-                holds::inherit(db, measurement)?;
-                db.execute(
-                    "INSERT OR REPLACE INTO stead_retention VALUES (?1, ?2, ?3, ?4)",
-                    (measurement, keep, rollup, keep_rollups),
-                )?;
-                match self.free_now {
-                    true => holds::end(db, measurement)?,
-                    false => holds::add(db, measurement, old)?,
-                }
-            }
-            _ if !exists(db, "stead_retention")? => return Ok(json!([])),
-            (false, true) => {
-                // The default policy then applies, and may be shorter.
-                let old = holds::Ages::of(db, measurement)?;
-                db.execute("DELETE FROM stead_retention WHERE measurement = ?1", [measurement])?;
-                holds::add(db, measurement, old)?;
-            }
-            (false, false) => {}
-        }
-        let mut select =
-            db.prepare("SELECT measurement, keep, rollup, keep_rollups FROM stead_retention ORDER BY 1")?;
-        let policies = select.query_map([], |row| {
-            let duration = |column| row.get::<_, Option<i64>>(column).map(|nanos| nanos.map(format_duration));
-            Ok(json!({ "measurement": row.get::<_, String>(0)?, "keep": duration(1)?, "rollup": duration(2)?, "keep_rollups": duration(3)? }))
-        })?;
-        let mut policies = policies.collect::<Result<Vec<Json>, _>>()?;
-
-        for policy in &mut policies {
-            if let Some(time) = holds::until(db, policy["measurement"].as_str().unwrap_or_default())? {
-                policy["from"] = json!(time);
-            }
-        }
-        Ok(policies.into())
-    }
-}
-
-fn format_duration(nanos: i64) -> String {
-    const DAY: i64 = 86_400_000_000_000;
-    match nanos % DAY {
-        0 => format!("{}d", nanos / DAY),
-        _ => humantime::format_duration(Duration::from_nanos(nanos.unsigned_abs())).to_string(),
-    }
-}
 
 /// Applies the retention policies. Repeat it while the result's `more` is true.
 #[derive(Args, Serialize, Deserialize, JsonSchema)]

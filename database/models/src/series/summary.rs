@@ -4,8 +4,8 @@ use clap::ValueEnum;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
-use stead_database::Value;
 use stead_database::rusqlite::{self, Row};
+use stead_database::{Error, Value};
 
 /// Select the rows that [`Summary::read`] takes, for series `?1` from time `?2` to `?3` inclusive.
 pub const POINTS: &str = "SELECT time, 1, value, value, value, time, value FROM stead_points
@@ -64,6 +64,26 @@ impl Summary {
         if other.last_time >= self.last_time {
             (self.last_time, self.last) = (other.last_time, other.last);
         }
+    }
+
+    /// Fails if floats may have rounded an aggregate of integers whose exact value is an integer.
+    pub fn require_exact(&self, aggregate: Aggregate) -> Result<(), Error> {
+        const EXACT_LIMIT: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
+
+        let magnitude = match aggregate {
+            Aggregate::Min => self.min.abs(),
+            Aggregate::Max => self.max.abs(),
+            Aggregate::Sum => self.sum.abs().max(self.min.abs()).max(self.max.abs()),
+            Aggregate::Mean | Aggregate::Count | Aggregate::Last => return Ok(()),
+        };
+        if magnitude >= EXACT_LIMIT && matches!(self.last, Value::Integer(_)) {
+            let advice = "use mean or last, or compute it in SQL from stead_points";
+            return Err(Error::new(
+                "22003",
+                format!("the aggregate would round integers above 2^53; {advice}"),
+            ));
+        }
+        Ok(())
     }
 
     pub fn get(&self, aggregate: Aggregate) -> Json {

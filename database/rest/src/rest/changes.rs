@@ -26,7 +26,11 @@ impl Subscriber for Reader {
             ("key".into(), ChangeField::Key),
             ("row".into(), ChangeField::Row(url::parse(catalog, table, &self.parameters)?)),
         ];
-        let page = [("position".into(), PageField::Position), ("changes".into(), PageField::Changes(change))];
+        let page = [
+            ("position".into(), PageField::Position),
+            ("truncated".into(), PageField::Truncated),
+            ("changes".into(), PageField::Changes(change)),
+        ];
         feed::page(catalog, table, cursor, &page)
     }
 

@@ -253,6 +253,13 @@ impl Procedure for Export {
         for (labels, id) in selected {
             db.check()?;
             let series = (labels, stored.samples(id, from, to, MAX_RESULT_BYTES / SAMPLE_BYTES)?);
+            if series.1.windows(2).any(|pair| pair[0].0 == pair[1].0) {
+                // The reader would keep only one of them.
+                let message =
+                    format!("{} has several points in one millisecond; query it with PromQL", series.0);
+                return Err(Error::new(EXECUTION, message));
+            }
+
             check_result(encoded_bytes(&series))?;
             bytes += encoded_bytes(&series);
             if bytes > MAX_RESULT_BYTES {

@@ -1,11 +1,11 @@
-//! Reads stored series as Prometheus samples. Strings are skipped, and times are rounded down to
-//! milliseconds.
+//! Reads stored series as Prometheus samples. Times are rounded down to milliseconds, so several samples can have
+//! the same time. A series of strings is not a metric.
 
 use super::names;
-use crate::series::Tags;
+use crate::series::admission::OVERLAPPING_ROLLUPS;
+use crate::series::{Tags, times};
 use crate::store::{exists, require_at_most};
 use std::collections::{BTreeSet, HashMap};
-use stead_database::rusqlite::OptionalExtension;
 use stead_database::rusqlite::types::ValueRef;
 use stead_database::{Context, Error};
 use stead_promql::{Labels, METRIC_NAME, Matcher, ROLLUP_LABEL, STALE, Sample};
@@ -17,10 +17,12 @@ const MAX_SELECTED_LABEL_BYTES: usize = 32 << 20;
 const MAX_RENAMED_TAGS: usize = 1000;
 
 /// Each of these selects times and values of series `?1` from time `?2` to `?3` inclusive, oldest first.
-const POINTS: &str = "SELECT time, value FROM stead_points WHERE series = ?1 AND time BETWEEN ?2 AND ?3
-                      AND typeof(value) IN ('real', 'integer') ORDER BY time";
-/// NULL stands for NaN, and text for the staleness marker.
-const NANS: &str = "SELECT time, iif(stale, 'stale', NULL) FROM stead_nans
+const POINTS: &str =
+    "SELECT time, value FROM stead_points WHERE series = ?1 AND time BETWEEN ?2 AND ?3 ORDER BY time";
+const NUMBERS: &str = "SELECT time, value FROM stead_points WHERE series = ?1 AND time BETWEEN ?2 AND ?3
+                       AND typeof(value) IN ('real', 'integer') ORDER BY time";
+/// The value is NULL, and a third column tells a staleness marker from NaN.
+const NANS: &str = "SELECT time, NULL, stale FROM stead_nans
                     WHERE series = ?1 AND time BETWEEN ?2 AND ?3 ORDER BY time";
 
 /// The values of the rollup label, and their expressions.
@@ -180,27 +182,39 @@ impl<'a> Stored<'a> {
     pub fn has_samples(&self, id: i64, from: i64, to: i64) -> Result<bool, Error> {
         let (from, to) = nanos(from, to);
         let finds = |sql| self.db.prepare_cached(sql)?.exists((id, from, to));
-        Ok(finds(POINTS)? || (self.has_nans && finds(NANS)?))
+        Ok(finds(NUMBERS)? || (self.has_nans && finds(NANS)?))
     }
 
     /// Whether points of the range were merged into a rollup.
     pub fn has_rollups(&self, id: i64, from: i64, to: i64) -> Result<bool, Error> {
         let (from, to) = nanos(from, to);
-        let sql = "SELECT last_time >= ?2 AND typeof(last) IN ('real', 'integer') FROM stead_rollups
-                   WHERE series = ?1 AND time <= ?3 ORDER BY time DESC LIMIT 1";
-        let overlaps = self.db.prepare_cached(sql)?.query_row((id, from, to), |row| row.get(0));
-        Ok(overlaps.optional()?.unwrap_or(false))
+        let sql = format!("{OVERLAPPING_ROLLUPS} AND typeof(last) IN ('real', 'integer')");
+        Ok(self.db.prepare_cached(&sql)?.exists((id, from, to))?)
+    }
+
+    /// Whether the range has a point of any type.
+    fn has_points(&self, id: i64, from: i64, to: i64) -> Result<bool, Error> {
+        let (from, to) = nanos(from, to);
+        Ok(self.db.prepare_cached(POINTS)?.exists((id, from, to))?)
     }
 
     /// The matching series that have data in the range, sorted by their labels.
     pub fn select(&mut self, matchers: &[Matcher], from: i64, to: i64) -> Result<Vec<(Labels, i64)>, Error> {
+        let mut on_name = matchers.iter().filter(|matcher| matcher.name() == METRIC_NAME);
+        let required_name = on_name.find_map(Matcher::required_value);
+
         let (mut selected, mut rolled_up, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
         self.scan(matchers, &mut |stored, id, labels| {
             let has_rollups = stored.has_rollups(id, from, to)?;
             if has_rollups && stored.rollup.is_none() {
                 rolled_up.insert(labels.get(METRIC_NAME).to_owned());
             }
-            if (has_rollups && stored.rollup.is_some()) || stored.has_samples(id, from, to)? {
+
+            // Strings that a selector asks for by name are selected, so that reading them fails.
+            if (has_rollups && stored.rollup.is_some())
+                || stored.has_samples(id, from, to)?
+                || (required_name.is_some() && stored.has_points(id, from, to)?)
+            {
                 bytes += labels.encoded_bytes();
                 selected.push((labels, id));
                 require_at_most(selected.len(), MAX_SELECTED_SERIES, "series in a selector")?;
@@ -209,8 +223,7 @@ impl<'a> Stored<'a> {
             Ok(true)
         })?;
         self.rolled_up.append(&mut rolled_up);
-        let mut on_name = matchers.iter().filter(|matcher| matcher.name() == METRIC_NAME);
-        if let Some(name) = on_name.find_map(Matcher::required_value) {
+        if let Some(name) = required_name {
             use_requested_name(&mut selected, name)?;
         }
         selected.sort();
@@ -240,37 +253,41 @@ impl<'a> Stored<'a> {
                      ORDER BY last_time"
                 ))?
             }
-            None if self.has_nans => read(NANS)?,
+            None if self.has_nans => {
+                // A point takes precedence at the same time.
+                let mut nans = read(NANS)?;
+                nans.retain(|(time, _)| points.binary_search_by_key(time, |point| point.0).is_err());
+                nans
+            }
             None => Vec::new(),
         };
         if !samples.is_empty() {
-            // The sort is stable, so a point takes precedence at the same time.
             points.append(&mut samples);
             points.sort_by_key(|(time, _)| *time);
-            points.dedup_by_key(|(time, _)| *time);
         }
         self.samples_read += points.len() as u64;
         Ok(points)
     }
 
-    /// Keeps the last row of each millisecond.
     fn read_rows(&self, sql: &str, range: (i64, i64, i64), limit: usize) -> Result<Vec<Sample>, Error> {
         let mut select = self.db.prepare_cached(sql)?;
         let (mut rows, mut samples) = (select.query(range)?, Vec::<Sample>::new());
         while samples.len() < limit
             && let Some(row) = rows.next()?
         {
-            let time = row.get::<_, i64>(0)?.div_euclid(NANOS_PER_MILLI);
+            let time: i64 = row.get(0)?;
             let value = match row.get_ref(1)? {
                 ValueRef::Real(value) => value,
                 ValueRef::Integer(value) => value as f64,
-                ValueRef::Text(_) => STALE,
-                _ => f64::NAN,
+                ValueRef::Null if sql == NANS && row.get::<_, bool>(2)? => STALE,
+                ValueRef::Null => f64::NAN,
+                _ => {
+                    let point = format!("the point of series {} at {}", range.0, times::format(time));
+                    let message = format!("{point} is not a number; read it with `stead series query`");
+                    return Err(Error::new(super::EXECUTION, message));
+                }
             };
-            match samples.last_mut() {
-                Some(last) if last.0 == time => last.1 = value,
-                _ => samples.push((time, value)),
-            }
+            samples.push((time.div_euclid(NANOS_PER_MILLI), value));
         }
         Ok(samples)
     }

@@ -1,0 +1,131 @@
+//! Keeps the data that Stead derives from a table correct when SQL writes to that table.
+//!
+//! The analysis runs once for each translation. For most statements it finds nothing to do.
+
+mod replace;
+
+use super::Translation;
+use crate::script::tokens;
+use crate::{Context, Error, keyword};
+use replace::Replacement;
+use rusqlite::Connection;
+
+/// A declaration of code that runs before each SQL statement that can insert or update rows of a table.
+#[derive(Clone, Copy, Debug)]
+pub struct TableGuard {
+    /// The name of the table.
+    pub table: &'static str,
+    /// Prepares the connection, typically by creating temporary triggers.
+    pub install: fn(&Context<'_>) -> Result<(), Error>,
+}
+
+/// The preparations that one statement needs.
+#[derive(Debug, Default)]
+pub struct Upkeep {
+    guards: Vec<TableGuard>,
+    replacement: Replacement,
+}
+
+struct Trigger {
+    name: String,
+    table: String,
+    sql: String,
+}
+
+/// The parts of a schema that make a statement do more than its text says.
+pub struct Survey {
+    triggers: Vec<Trigger>,
+    /// Whether a constraint or a user's trigger has a `REPLACE` clause.
+    replaces: bool,
+}
+
+fn is_internal(trigger: &str) -> bool {
+    trigger.starts_with("stead_")
+}
+
+impl Survey {
+    pub fn load(db: &Connection) -> Result<Self, Error> {
+        let mut select = db.prepare_cached(
+            "SELECT type = 'trigger', name, tbl_name, sql
+             FROM (SELECT * FROM main.sqlite_schema UNION ALL SELECT * FROM temp.sqlite_schema)
+             WHERE type = 'trigger' OR type = 'table' AND sql LIKE '%conflict%replace%'",
+        )?;
+        let mut rows = select.query([])?;
+        let mut survey = Self { triggers: Vec::new(), replaces: false };
+
+        while let Some(row) = rows.next()? {
+            let name: String = row.get(1)?;
+            let sql: String = row.get(3)?;
+            survey.replaces |= !is_internal(&name) && replace::is_mentioned(&sql);
+            if row.get::<_, bool>(0)? {
+                survey.triggers.push(Trigger { name, table: row.get(2)?, sql });
+            }
+        }
+        Ok(survey)
+    }
+
+    fn triggers_write_to(&self, table: &str) -> bool {
+        self.triggers.iter().any(|trigger| !is_internal(&trigger.name) && writes_to(&trigger.sql, table))
+    }
+}
+
+/// Whether the text names a table as the target of an insert or update.
+fn writes_to(sql: &str, table: &str) -> bool {
+    const BEFORE_TARGET: [&str; 7] = ["into", "update", "abort", "fail", "ignore", "replace", "rollback"];
+
+    let words = tokens(sql).map(|token| sql[token].trim_matches(['"', '\'', '`', '[', ']']));
+    let mut previous = "";
+    for word in words.filter(|word| *word != "." && !word.eq_ignore_ascii_case("main")) {
+        if word.eq_ignore_ascii_case(table)
+            && BEFORE_TARGET.iter().any(|keyword| previous.eq_ignore_ascii_case(keyword))
+        {
+            return true;
+        }
+        previous = word;
+    }
+    false
+}
+
+impl Upkeep {
+    /// Returns `None` for a statement that writes no rows.
+    fn plan(db: &Context<'_>, sql: &str) -> Result<Option<Self>, Error> {
+        let may_write = match keyword(sql).as_str() {
+            "INSERT" | "UPDATE" | "DELETE" | "REPLACE" => true,
+            "WITH" => !db.prepare_cached(sql)?.readonly(),
+            _ => false,
+        };
+        if !may_write {
+            return Ok(None);
+        }
+        let Some(primary) = db.view.lock().primary.clone() else {
+            return Ok(None);
+        };
+
+        let survey = db.translator.borrow_mut().survey(db)?;
+        let declared = primary.databases.host.registry().declared::<TableGuard>().map(|(_, guard)| *guard);
+        let guards =
+            declared.filter(|guard| writes_to(sql, guard.table) || survey.triggers_write_to(guard.table));
+        Ok(Some(Self { guards: guards.collect(), replacement: Replacement::plan(db, &survey, sql)? }))
+    }
+}
+
+impl Context<'_> {
+    /// Prepares the connection for a statement. `sql` is the text that is about to run.
+    pub(crate) fn keep_up(&self, translation: &Translation, sql: &str) -> Result<(), Error> {
+        let upkeep = match translation.upkeep.get() {
+            Some(known) => known,
+            None => {
+                let planned = Upkeep::plan(self, sql)?;
+                translation.upkeep.get_or_init(|| planned)
+            }
+        };
+        let Some(upkeep) = upkeep else {
+            return Ok(());
+        };
+
+        for guard in &upkeep.guards {
+            (guard.install)(self)?;
+        }
+        upkeep.replacement.apply(self)
+    }
+}
