@@ -1,7 +1,7 @@
 //! API routes.
 
 use crate::attachments::{Attachment, AttachmentSweep};
-use crate::json::check_integers;
+use crate::json::{parse_operation, to_text};
 use crate::series::promql::{self, PromqlQuery, PromqlResult};
 use crate::store::at;
 use crate::{Models, Operation};
@@ -9,6 +9,7 @@ use futures::{StreamExt, TryStreamExt};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
 use std::io;
 use stead_database::{Error, MAX_VALUE_BYTES};
@@ -25,6 +26,9 @@ use stead_runtime::blocking;
 pub struct OperationResults {
     /// One result for each operation.
     pub results: Vec<Value>,
+    /// The indexes in `results` of the lists that have more entries than their `limit`. Absent if there is none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub truncated: Vec<u64>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -72,7 +76,7 @@ async fn transaction(
     Query(query): Query<AtQuery>,
     headers: HeaderMap,
     content: Body,
-) -> Result<Json<OperationResults>, ApiError> {
+) -> Result<Response, ApiError> {
     let signed = body::signed_hash(&headers)?;
     let (mut content, mut bytes) = (Box::pin(body::stream(content)), Vec::new());
     while let Some(chunk) = content.next().await {
@@ -86,19 +90,18 @@ async fn transaction(
     }
     let mut session = models.connect(&caller, &name, query.at).await?;
     let operations = blocking(move || parse(&bytes, signed)).await?;
-    Ok(Json(OperationResults { results: models.run(&mut session, operations).await? }))
+    let results = models.transact(&mut session, operations).await?;
+    Ok(([("content-type", "application/json")], to_text(&results)?).into_response())
 }
 
 fn parse(bytes: &[u8], signed: Option<[u8; 32]>) -> Result<Vec<Operation>, Error> {
     if signed.is_some_and(|signed| Sha256::digest(bytes)[..] != signed) {
         return Err(Error::invalid("the request body does not match its signature"));
     }
-    let operations: Vec<Value> = serde_json::from_slice(bytes)
+    let operations: Vec<&RawValue> = serde_json::from_slice(bytes)
         .map_err(|error| Error::invalid(format!("expected a JSON array of operations: {error}")))?;
-    check_integers(&String::from_utf8_lossy(bytes))?;
-    let parse = |(operation, number)| {
-        serde_json::from_value(operation)
-            .map_err(|error| at(format_args!("operation {number}"), Error::invalid(error.to_string())))
+    let parse = |(operation, number): (&RawValue, usize)| {
+        parse_operation(operation.get()).map_err(|error| at(format_args!("operation {number}"), error))
     };
     operations.into_iter().zip(1..).map(parse).collect()
 }
@@ -143,9 +146,11 @@ async fn list(
     caller: Caller,
     Path(name): Path<String>,
     Query(query): Query<ListQuery>,
-) -> Result<Json<Vec<Attachment>>, ApiError> {
+) -> Result<Response, ApiError> {
     let session = models.connect(&caller, &name, None).await?;
-    Ok(Json(models.attachments(session, query.after).await?))
+    let (attachments, is_truncated) = models.attachments(session, query.after).await?;
+
+    Ok(([("x-stead-truncated", is_truncated.to_string())], Json(attachments)).into_response())
 }
 
 async fn read(

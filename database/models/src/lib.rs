@@ -13,6 +13,7 @@ mod graph;
 mod json;
 mod maintenance;
 mod operation;
+mod page;
 mod resource;
 mod search;
 pub mod series;
@@ -54,12 +55,15 @@ impl Module for ModelsModule {
             .declare(stead_module::log_archive::RoutineKinds(&["content-marked", "content-released", "content-stored"]))
             .routes(api::routes())
             .declare(procedure::<operation::Transaction>())
+            .declare(procedure::<operation::CurrentTransaction>())
             .declare(procedure::<series::Batch>())
+            .declare(series::GUARD)
             .declare(procedure::<series::prometheus::Evaluate>())
             .declare(procedure::<series::prometheus::Discover>())
             .declare(procedure::<series::prometheus::Export>())
             .declare(procedure::<attachments::Catalog>())
             .declare(Extension(functions::register))
+            .declare(Extension(documents::register))
             .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Data))
             .error_page(Page {
                 code: MAINTENANCE,

@@ -1,11 +1,14 @@
 //! The operations of a transaction, and the procedure that runs them.
 
+use crate::documents::Object;
+use crate::json::unmark;
 use crate::store::{Store, at};
 use crate::{attachments, documents, graph, search, series};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
-use stead_database::{Context, Error, Procedure, Value};
+use stead_database::sql::json_digits;
+use stead_database::{Context, Error, Procedure, Value, numbers};
 use stead_event::Timestamp;
 
 macro_rules! operations {
@@ -65,6 +68,25 @@ operations! {
     "graph.path" GraphPath(graph::GraphPath) writes: false,
 }
 
+impl Operation {
+    /// Whether a primary of an earlier release would misread a filter, an order, a number or a partial policy.
+    pub(crate) fn needs_current_primary(&self) -> bool {
+        let has_conditions =
+            |filter: &Option<Object>| filter.as_ref().is_some_and(|filter| !filter.is_empty());
+        let has_marks = || serde_json::to_string(self).is_ok_and(|text| numbers::restore(&text) != text);
+
+        match self {
+            Self::DocFind(find) => has_conditions(&find.filter) || !find.sort.is_empty(),
+            Self::SeriesRetention(policy) => policy.is_partial(),
+            Self::DocCount(count) => has_conditions(&count.filter),
+            Self::DocDelete(delete) => has_conditions(&delete.filter),
+            Self::DocPatch(patch) => has_conditions(&patch.filter) || has_marks(),
+            Self::Sql(_) | Self::DocPut(_) | Self::GraphNode(_) | Self::GraphEdge(_) => has_marks(),
+            _ => false,
+        }
+    }
+}
+
 /// Runs one SQL statement.
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -76,8 +98,8 @@ pub struct SqlOperation {
 
 impl SqlOperation {
     fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
-        let parameters: Vec<_> = self.parameters.iter().map(Value::from_json).collect();
-        let result = db.select(&self.sql, &parameters)?;
+        let (request, parameters) = json_digits::bind(&self.sql, &self.parameters);
+        let result = db.select(&request, &parameters)?;
         let sql = self.sql.to_ascii_lowercase();
         if sql.contains("table") && sql.contains("object") && result.columns.is_empty() {
             attachments::add_checks(db)?;
@@ -97,6 +119,12 @@ pub struct Transaction {
     /// The time at which a shorter retention policy takes effect. `None` means at once.
     #[serde(default)]
     pub takes_effect: Option<Timestamp>,
+    /// Adds one more result: the indexes of the truncated lists. Older nodes neither set nor read this field.
+    #[serde(default)]
+    pub reports_truncation: bool,
+    /// Allows marked numbers in the results. Older nodes do not set this field.
+    #[serde(default)]
+    pub keeps_digits: bool,
 }
 
 impl Procedure for Transaction {
@@ -109,13 +137,43 @@ impl Procedure for Transaction {
 
     fn run(&self, db: &Context<'_>) -> Result<Vec<Json>, Error> {
         let db = Store::new(db, self.retention_now, self.takes_effect);
-        let run = |(index, operation): (usize, &Operation)| {
+        let mut results = Vec::new();
+        let mut truncated = Vec::new();
+
+        for (index, operation) in self.operations.iter().enumerate() {
             db.check()?;
-            operation.run(&db).map_err(|error| match self.operations.len() {
+            results.push(operation.run(&db).map_err(|error| match self.operations.len() {
                 1 => error,
                 _ => at(format_args!("operation {}", index + 1), error),
-            })
-        };
-        self.operations.iter().enumerate().map(run).collect()
+            })?);
+            if db.is_truncated.take() {
+                truncated.push(index);
+            }
+        }
+
+        if !self.keeps_digits {
+            results.iter_mut().try_for_each(unmark)?;
+        }
+        if self.reports_truncation {
+            results.push(json!(truncated));
+        }
+        Ok(results)
+    }
+}
+
+/// A transaction under a name that a primary of an earlier release refuses.
+#[derive(Serialize, Deserialize)]
+pub struct CurrentTransaction(pub Transaction);
+
+impl Procedure for CurrentTransaction {
+    const NAME: &'static str = "array filters and exact numbers";
+    type Output = Vec<Json>;
+
+    fn writes(&self) -> bool {
+        self.0.writes()
+    }
+
+    fn run(&self, db: &Context<'_>) -> Result<Vec<Json>, Error> {
+        self.0.run(db)
     }
 }

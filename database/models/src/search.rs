@@ -1,14 +1,16 @@
 //! Full-text search: one FTS5 index per table, kept current by triggers.
 //!
-//! The index stores its own copy of the text. `INSERT OR REPLACE` does not fire delete triggers, which would corrupt
-//! an external-content index. Here it can only leave an entry without a row, which queries skip.
+//! The index stores its own copy of the text. In older releases and exported files, `OR REPLACE` fires no delete trigger,
+//! which would corrupt an external-content index. Here it can only leave an entry without a row, which queries skip.
 
 use crate::documents::extract;
-use crate::store::{Store, exists, literal, not_found, page};
+use crate::page::Page;
+use crate::store::{Store, exists, literal, not_found};
 use clap::Args;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json, json};
+use stead_database::rusqlite::OptionalExtension;
 use stead_database::{Error, Value, quote};
 
 const SNIPPET_TOKENS: u32 = 16;
@@ -36,7 +38,16 @@ fn drop_index(db: &Store<'_>, table: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// Creates or replaces the full-text index of a table.
+/// The tokenizer of a table's index, if it has one.
+fn stored_tokenizer(db: &Store<'_>, table: &str) -> Result<Option<String>, Error> {
+    let sql = "SELECT sql FROM main.sqlite_schema WHERE name = ?1 COLLATE NOCASE";
+    let definition: Option<String> = db.query_row(sql, [index(table)], |row| row.get(0)).optional()?;
+
+    let quoted = definition.as_deref().and_then(|sql| sql.strip_suffix("')")?.rsplit_once("tokenize = '"));
+    Ok(quoted.map(|(_, tokenizer)| tokenizer.replace("''", "'")))
+}
+
+/// Creates or replaces the full-text index of a table. An omitted tokenizer stays as it is.
 #[derive(Args, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SearchCreate {
@@ -75,12 +86,14 @@ impl SearchCreate {
                 return Err(Error::new("42703", format!("table {:?} has no column {column:?}", self.table)));
             }
         }
+
+        let tokenizer = self.tokenizer.clone().or(stored_tokenizer(db, &self.table)?);
         drop_index(db, &self.table)?;
         let guard = rowid_guard(&self.table);
         db.execute(&format!("CREATE INDEX {guard} ON {table}(0) WHERE 0"), [])?;
         let names: Vec<_> = self.columns.iter().map(|name| quote(&name.replace('.', "_"))).collect();
         let names = names.join(", ");
-        let tokenizer = literal(self.tokenizer.as_deref().unwrap_or("unicode61"));
+        let tokenizer = literal(tokenizer.as_deref().unwrap_or("unicode61"));
         db.execute(&format!("CREATE VIRTUAL TABLE {index} USING fts5({names}, tokenize = {tokenizer})"), [])?;
         let insert = format!("INSERT INTO {index}(rowid, {names})");
         let (existing, new) = (self.values("source")?, self.values("new")?);
@@ -165,10 +178,12 @@ impl SearchQuery {
         let sql = format!(
             "SELECT -{index}.rank, snippet({index}, -1, '[', ']', '…', {SNIPPET_TOKENS}), source.*
              FROM {index} CROSS JOIN {table} AS source ON source._rowid_ = {index}.rowid
-             WHERE {index} MATCH ?1 ORDER BY {index}.rank {}",
-            page(self.limit, self.offset)?
+             WHERE {index} MATCH ?1"
         );
-        let result = db.select(&sql, &[Value::Text(query)]).map_err(|error| self.explain(error))?;
+        let page = Page::new(self.limit, self.offset)?;
+        let result = page
+            .select(db, &sql, &format!("{index}.rank"), &[Value::Text(query)])
+            .map_err(|error| self.explain(error))?;
         let names = || result.columns.iter().skip(2).map(|column| column.name.clone());
         db.charge(result.rows.len() * names().map(|name| name.len()).sum::<usize>())?;
         let hit = |values: &Vec<Value>| {

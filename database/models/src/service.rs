@@ -1,7 +1,8 @@
 //! Runs transactions for callers.
 
 use crate::Settings;
-use crate::operation::{Operation, Transaction};
+use crate::api::OperationResults;
+use crate::operation::{CurrentTransaction, Operation, Transaction};
 use crate::series::prometheus::MAX_QUERIES;
 use crate::state::{RetentionEnabled, retention_subject};
 use crate::store::require_at_most;
@@ -87,8 +88,18 @@ impl Models {
 
     /// Commits all operations or none, and returns one result for each.
     pub async fn run(&self, session: &mut Session, operations: Vec<Operation>) -> Result<Vec<Json>, Error> {
-        require_at_most(operations.len(), MAX_OPERATIONS, "operations in a transaction")?;
-        let sets_policy = |operation: &Operation| matches!(operation, Operation::SeriesRetention(policy) if policy.keep.is_some());
+        Ok(self.transact(session, operations).await?.results)
+    }
+
+    /// As [`Self::run`], but also reports which lists were truncated.
+    pub(crate) async fn transact(
+        &self,
+        session: &mut Session,
+        operations: Vec<Operation>,
+    ) -> Result<OperationResults, Error> {
+        let count = operations.len();
+        require_at_most(count, MAX_OPERATIONS, "operations in a transaction")?;
+        let sets_policy = |operation: &Operation| matches!(operation, Operation::SeriesRetention(policy) if policy.sets_policy());
         // Scheduled first, because a database without a policy is harmless to the job.
         if operations.iter().any(sets_policy) {
             session.authorize(true)?;
@@ -101,9 +112,23 @@ impl Models {
         }
 
         let retention_now = self.host.context().retention_now();
-        let results = session.call(Transaction { operations, retention_now, takes_effect }).await?;
-        self.operations.inc_by(results.len() as u64);
-        Ok(results)
+        let transaction = Transaction {
+            operations,
+            retention_now,
+            takes_effect,
+            reports_truncation: true,
+            keeps_digits: true,
+        };
+        let mut results = match transaction.operations.iter().any(Operation::needs_current_primary) {
+            true => session.call(CurrentTransaction(transaction)).await?,
+            false => session.call(transaction).await?,
+        };
+        self.operations.inc_by(count as u64);
+
+        let report = results.get(count).and_then(Json::as_array).into_iter().flatten();
+        let truncated = report.filter_map(Json::as_u64).collect();
+        results.truncate(count);
+        Ok(OperationResults { results, truncated })
     }
 
     pub(crate) async fn schedule_retention(&self, database: &str) -> Result<(), Failure> {

@@ -3,17 +3,18 @@
 use std::cell::Cell;
 use std::ops::Deref;
 use stead_database::rusqlite::Connection;
-use stead_database::{Context, Error, MAX_VALUE_BYTES, Rows, Value};
+use stead_database::sql::json_digits;
+use stead_database::{Column, Context, Error, MAX_VALUE_BYTES, Rows, Value, numbers};
 use stead_event::Timestamp;
 
-const DEFAULT_PAGE: u32 = 100;
-const MAX_PAGE: u32 = 10_000;
 /// The approximate size of a value in a response, without its text.
 pub const VALUE_OVERHEAD: usize = 16;
 
 pub struct Store<'a> {
     context: &'a Context<'a>,
     result_bytes: Cell<usize>,
+    /// Whether more entries follow the list of the running operation.
+    pub is_truncated: Cell<bool>,
     pub retention_now: Timestamp,
     /// The time at which a retention that is shortened now takes effect. `None` means at once.
     pub takes_effect: Option<Timestamp>,
@@ -29,7 +30,13 @@ impl<'a> Deref for Store<'a> {
 
 impl<'a> Store<'a> {
     pub fn new(context: &'a Context<'a>, retention_now: Timestamp, takes_effect: Option<Timestamp>) -> Self {
-        Self { context, result_bytes: Cell::new(0), retention_now, takes_effect }
+        Self {
+            context,
+            result_bytes: Cell::new(0),
+            is_truncated: Cell::new(false),
+            retention_now,
+            takes_effect,
+        }
     }
 
     /// Counts bytes towards the limit on the results of the transaction.
@@ -42,6 +49,15 @@ impl<'a> Store<'a> {
     pub fn select(&self, sql: &str, parameters: &[Value]) -> Result<Rows, Error> {
         let rows = self.context.query(sql, parameters)?;
         self.charge(rows.rows.iter().flatten().map(size).sum())?;
+
+        // SQL can store any text, and a response would show this kind as a number.
+        let is_reserved = |(column, value): (&Column, &Value)| {
+            matches!(value, Value::Text(text) if numbers::digits(text).is_some())
+                && json_digits::digits(column, value).is_none()
+        };
+        if rows.rows.iter().any(|row| rows.columns.iter().zip(row).any(is_reserved)) {
+            return Err(Error::invalid(numbers::RESERVED));
+        }
         Ok(rows)
     }
 }
@@ -84,13 +100,6 @@ pub fn not_found(what: impl std::fmt::Display) -> Error {
 pub fn at(location: impl std::fmt::Display, mut error: Error) -> Error {
     error.message = format!("{location}: {}", error.message);
     error
-}
-
-/// A `LIMIT` clause.
-pub fn page(limit: Option<u32>, offset: Option<u32>) -> Result<String, Error> {
-    let limit = limit.unwrap_or(DEFAULT_PAGE);
-    require_at_most(limit as usize, MAX_PAGE as usize, "results per page")?;
-    Ok(format!("LIMIT {limit} OFFSET {}", offset.unwrap_or(0)))
 }
 
 /// An SQL string literal, for definitions that cannot have parameters.

@@ -4,6 +4,7 @@ use crate::gateway::Shared;
 use crate::series::FIGURES;
 use crate::{ApiError, wire};
 use axum::extract::{Query, State};
+use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -18,7 +19,7 @@ const BUCKETS: usize = 1000;
 pub(crate) async fn overview(
     State(shared): State<Arc<Shared>>,
     Extension(caller): Extension<Caller>,
-) -> Result<Json<wire::Overview>, ApiError> {
+) -> Result<Response, ApiError> {
     let context = shared.context();
     let (warnings, power) = if caller.identity.may_monitor() {
         (shared.node().warnings().await, shared.node().power())
@@ -26,16 +27,22 @@ pub(crate) async fn overview(
         (Vec::new(), None)
     };
     let (free, total) = context.store.space();
-    Ok(Json(wire::Overview {
+
+    let mut buckets = visible_buckets(context, &caller.identity, BUCKETS + 1)?;
+    let headers = [("x-stead-truncated", (buckets.len() > BUCKETS).to_string())];
+    buckets.truncate(BUCKETS);
+
+    let overview = wire::Overview {
         node: shared.node().facts(),
         space: wire::Space { total, free, used: context.store.stat().disk_bytes },
-        buckets: visible_buckets(shared.context(), &caller.identity, BUCKETS)?,
+        buckets,
         position: context.views.position(shared.tenant()),
         health: caller.identity.may_monitor().then(|| wire::Health::of(&warnings)),
         warnings,
         power,
         rates: shared.figures.rates(context),
-    }))
+    };
+    Ok((headers, Json(overview)).into_response())
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -116,16 +116,23 @@ impl Models {
         Ok((blob.size, chunks))
     }
 
-    /// One page of attachments and other values of `OBJECT` columns, in the order of their CIDs.
+    /// One page of attachments and other values of `OBJECT` columns, in the order of their CIDs, and whether more follow.
     pub(crate) async fn attachments(
         &self,
         mut session: Session,
         after: String,
-    ) -> Result<Vec<Attachment>, Error> {
+    ) -> Result<(Vec<Attachment>, bool), Error> {
         let describe = |entry: Entry| {
             let size = self.content(&entry)?.map(|blob| blob.size);
             Ok(Attachment { cid: entry.cid, size, references: Some(entry.references) })
         };
-        session.call(Catalog::List { after }).await?.into_iter().map(describe).collect()
+
+        let page = session.call(Catalog::List { after }).await?;
+        let is_truncated = match page.get(PAGE - 1) {
+            Some(last) => !session.call(Catalog::List { after: last.cid.clone() }).await?.is_empty(),
+            None => false,
+        };
+
+        Ok((page.into_iter().map(describe).collect::<Result<_, Error>>()?, is_truncated))
     }
 }

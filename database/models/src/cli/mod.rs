@@ -6,8 +6,8 @@ mod show;
 
 use crate::Operation;
 use crate::api::OperationResults;
-use crate::documents::{DocPut, Object};
-use crate::json::check_integers;
+use crate::documents::{DocPut, Object, value};
+use crate::json::{self, to_text};
 use crate::series::{SeriesExpire, SeriesWrite};
 use args::{Command, Doc, Graph, In, Search, Series};
 use clap::Args;
@@ -18,13 +18,12 @@ use std::io::Read;
 use std::path::PathBuf;
 use stead_cli::client::{self, Client, Needs, Url, find};
 use stead_cli::{Global, output, when};
-use stead_database::MAX_VALUE_BYTES;
+use stead_database::{MAX_VALUE_BYTES, numbers};
 use stead_module::codes;
 use stead_module::failure::{self, Failure};
 
 pub fn parse_object(text: &str) -> Result<Object, String> {
-    check_integers(text).map_err(|error| error.message)?;
-    serde_json::from_str(text).map_err(|error| format!("expected a JSON object: {error}"))
+    json::parse_object(text).map_err(|error| error.message)
 }
 
 fn url(database: &str, endpoint: &str) -> Url {
@@ -53,7 +52,8 @@ fn read_input(file: Option<PathBuf>) -> Result<String, Failure> {
 }
 
 fn parse_documents(text: &str) -> Result<Vec<Object>, Failure> {
-    check_integers(text)?;
+    numbers::check(text).map_err(|error| Failure::new(codes::INVALID, error.to_string()))?;
+    let text = &*numbers::protect(text);
     let documents = match text.trim_start().starts_with('[') {
         true => serde_json::from_str(text),
         false => serde_json::Deserializer::from_str(text).into_iter().collect(),
@@ -64,9 +64,26 @@ fn parse_documents(text: &str) -> Result<Vec<Object>, Failure> {
     })
 }
 
+/// Sends the JSON text of a transaction. Numbers keep their digits in both directions.
+async fn transact(client: &Client, url: Url, operations: String) -> Result<OperationResults, Failure> {
+    let request = client::request(Method::POST, url, client::bytes_body(operations.into()))?;
+    let body = client::read_bytes(client.send(request).await?).await?;
+    Ok(value::parse(&numbers::protect(&String::from_utf8_lossy(&body)))?)
+}
+
 async fn send(client: &Client, database: &str, operation: impl Serialize) -> Result<Json, Failure> {
-    let mut response: OperationResults = client.post(url(database, "transaction"), &[operation]).await?;
+    let mut response = transact(client, url(database, "transaction"), to_text(&[operation])?).await?;
     Ok(response.results.pop().unwrap_or_default())
+}
+
+/// Names the option that reads the rest of a truncated list.
+fn note_truncated(operation: &Json, result: &Json) {
+    let count = result.as_array().map_or(0, Vec::len) as u64;
+    let next = operation["offset"].as_u64().unwrap_or(0) + count;
+
+    output::notice(format_args!(
+        "note: more results follow; raise --limit, or continue with --offset {next}"
+    ));
 }
 
 fn split<T: Args + Into<Operation>>(arguments: In<T>, show: fn(&Json)) -> (String, Operation, fn(&Json)) {
@@ -78,11 +95,18 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
     let (database, operation, show) = match command {
         Command::Transaction { database, file, at } => {
             let url = url(&database, "transaction").maybe("at", when::at(at.as_deref())?.as_deref());
-            let request = client::request(Method::POST, url, client::bytes_body(read_input(file)?.into()))?;
-            let response: OperationResults = client::read(client.send(request).await?).await?;
-            return print(global, &json!(response), |response| {
-                response["results"].as_array().into_iter().flatten().for_each(output::json)
+            let response = transact(&client, url, read_input(file)?).await?;
+            let status = print(global, &json!(response), |response| {
+                response["results"].as_array().into_iter().flatten().for_each(show::json)
             });
+
+            for index in response.truncated {
+                let number = index + 1;
+                output::notice(format_args!(
+                    "note: operation {number} has more results; raise its limit or offset"
+                ));
+            }
+            return status;
         }
         Command::Attachment(action) => return attachment::run(global, &client, action).await,
         Command::Search(Search::Create(arguments)) => split(arguments, show::fields),
@@ -133,11 +157,18 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
         Command::Graph(Graph::Traverse(arguments)) => split(arguments, show::nodes),
         Command::Graph(Graph::Path(arguments)) => split(arguments, show::path),
     };
-    let result = send(&client, &database, &operation).await?;
+
+    let mut response = transact(&client, url(&database, "transaction"), to_text(&[&operation])?).await?;
+    let result = response.results.pop().unwrap_or_default();
     if [Json::Null, json!([]), json!(0), json!({ "deleted": 0 }), json!({ "patched": 0 })].contains(&result) {
         note_unknown_name(&client, &database, json!(operation)).await;
     }
-    print(global, &result, show)
+
+    let status = print(global, &result, show);
+    if !response.truncated.is_empty() {
+        note_truncated(&json!(operation), &result);
+    }
+    status
 }
 
 /// Explains an empty result if the operation's collection or measurement does not exist.
@@ -160,7 +191,7 @@ async fn note_unknown_name(client: &Client, database: &str, operation: Json) {
 /// A null result, such as a missing document, makes the command fail.
 fn print(global: &Global, result: &Json, show: fn(&Json)) -> Result<u8, Failure> {
     match (global.json, result.is_null()) {
-        (true, _) => output::json(result),
+        (true, _) => show::json(result),
         (false, true) => output::notice("not found"),
         (false, false) => show(result),
     }

@@ -3,13 +3,14 @@
 use crate::series::times;
 use serde_json::{Value as Json, json};
 use stead_cli::output::{self, Align, Table};
+use stead_database::numbers;
 use stead_promql::Labels;
 
 fn text(value: &Json) -> String {
     match value {
         Json::String(text) if !text.is_empty() => text.clone(),
         Json::String(_) | Json::Null => "-".into(),
-        other => other.to_string(),
+        other => numbers::restore(&other.to_string()).into_owned(),
     }
 }
 
@@ -25,6 +26,10 @@ fn table(rows: &Json, columns: &[(&'static str, &str)]) {
         table.row(columns.iter().map(|(_, pointer)| text(row.pointer(pointer).unwrap_or(&Json::Null))));
     }
     table.print();
+}
+
+pub fn json(result: &Json) {
+    output::line(numbers::restore(&result.to_string()));
 }
 
 pub fn lines(result: &Json) {

@@ -1,19 +1,30 @@
 //! Document collections. Each is a table `stead_docs_NAME(id, doc)`; a document's `_id` is stored only in `id`.
 
 mod filter;
+mod index;
+mod matching;
+mod path;
+mod planner;
+pub mod value;
 
-pub use filter::{Object, extract, fuzz_filter};
+pub use filter::Object;
+pub use index::DocIndex;
+pub use matching::register;
+pub use path::extract;
+pub use planner::fuzz_filter;
 
 use crate::cli::parse_object;
 use crate::json::{from_stored, to_stored};
-use crate::store::{Store, VALUE_OVERHEAD, at, ensure, exists, not_found, page, require_at_most};
+use crate::page::Page;
+use crate::store::{Store, VALUE_OVERHEAD, at, ensure, exists, not_found};
 use clap::Args;
-use filter::{Field, Filter, ID};
+use path::ID;
+use planner::{Planner, bind};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use stead_database::rusqlite::{Connection, params_from_iter};
-use stead_database::{Error, Value, quote};
+use stead_database::{Error, Value, numbers, quote};
 
 const MAX_ID_BYTES: usize = 256;
 const MAX_NAME_BYTES: usize = 64;
@@ -43,7 +54,9 @@ struct Selection {
     /// `None` if the collection does not exist, which is the same as an empty one.
     table: Option<String>,
     condition: String,
-    filter: Filter,
+    /// Whether an index can serve the filter.
+    is_bounded: bool,
+    parameters: Vec<Value>,
 }
 
 impl Selection {
@@ -53,19 +66,27 @@ impl Selection {
         id: Option<&str>,
         object: Option<&Object>,
     ) -> Result<Self, Error> {
-        let (table, mut filter) = (table(collection)?, Filter::default());
-        let mut condition = filter.compile(object.unwrap_or(&Object::new()))?;
-        if let Some(id) = id {
-            condition += &format!(" AND id = {}", filter.bind(&json!(id))?);
+        let table = table(collection)?;
+        let mut condition = String::from("1");
+        let mut is_bounded = false;
+        let mut parameters = Vec::new();
+
+        if let Some(object) = object.filter(|object| !object.is_empty()) {
+            let mut planner = Planner::new(db, &table)?;
+            (condition, is_bounded) = planner.condition(object)?;
+            parameters = planner.parameters;
         }
-        Ok(Self { table: exists(db, &table)?.then_some(table), condition, filter })
+        if let Some(id) = id {
+            condition += &format!(" AND id = {}", bind(&mut parameters, Value::Text(id.into())));
+        }
+        Ok(Self { table: exists(db, &table)?.then_some(table), condition, is_bounded, parameters })
     }
 
     /// Runs `VERB TABLE ASSIGNMENT WHERE ..`, and returns the number of documents that it changed.
     fn change(&self, db: &Store<'_>, verb: &str, assignment: &str) -> Result<usize, Error> {
         let Some(table) = &self.table else { return Ok(0) };
         let sql = format!("{verb} {table} {assignment} WHERE {}", self.condition);
-        Ok(db.prepare_cached(&sql)?.execute(params_from_iter(&self.filter.parameters))?)
+        Ok(db.prepare_cached(&sql)?.execute(params_from_iter(&self.parameters))?)
     }
 
     fn select(&self, db: &Store<'_>, verb: &str, order: &str) -> Result<Vec<Vec<Value>>, Error> {
@@ -73,24 +94,30 @@ impl Selection {
             return Ok(Vec::new());
         };
         let sql = format!("{verb} FROM {table} WHERE {} {order}", self.condition);
-        Ok(db.select(&sql, &self.filter.parameters)?.rows)
+        Ok(db.select(&sql, &self.parameters)?.rows)
     }
 
-    fn documents(&self, db: &Store<'_>, order: &str) -> Result<Vec<Json>, Error> {
-        let document = |row: Vec<Value>| {
-            let id = row[0].to_json();
-            let error = match from_stored(row[1].to_json().as_str().unwrap_or_default()) {
-                Ok(Json::Object(mut document)) => {
-                    document.insert(ID.into(), id);
-                    return Ok(document.into());
-                }
-                Ok(_) => Error::invalid("not a JSON object"),
-                Err(error) => error,
-            };
-            Err(at(format_args!("document {id}"), error))
+    fn documents(&self, db: &Store<'_>, order: &str, page: &Page) -> Result<Json, Error> {
+        let Some(table) = &self.table else {
+            return Ok(json!([]));
         };
-        self.select(db, "SELECT id, doc", order)?.into_iter().map(document).collect()
+        let sql = format!("SELECT id, doc FROM {table} WHERE {}", self.condition);
+        page.select(db, &sql, order, &self.parameters)?.rows.into_iter().map(document).collect()
     }
+}
+
+/// Converts a row of `id` and `doc`.
+fn document(row: Vec<Value>) -> Result<Json, Error> {
+    let id = row[0].to_json();
+    let error = match from_stored(row[1].to_json().as_str().unwrap_or_default()) {
+        Ok(Json::Object(mut document)) => {
+            document.insert(ID.into(), id);
+            return Ok(document.into());
+        }
+        Ok(_) => Error::invalid("not a JSON object"),
+        Err(error) => error,
+    };
+    Err(at(format_args!("document {id}"), error))
 }
 
 fn require_target(id: &Option<String>, filter: &Option<Object>) -> Result<(), Error> {
@@ -119,7 +146,11 @@ impl DocPut {
         let mut put = |mut document: Object| -> Result<String, Error> {
             let id = match document.remove(ID) {
                 None => None,
-                Some(Json::String(id)) if (1..=MAX_ID_BYTES).contains(&id.len()) => Some(id),
+                Some(Json::String(id))
+                    if (1..=MAX_ID_BYTES).contains(&id.len()) && numbers::digits(&id).is_none() =>
+                {
+                    Some(id)
+                }
                 Some(_) => {
                     return Err(Error::invalid(format!("_id must be a string of 1 to {MAX_ID_BYTES} bytes")));
                 }
@@ -149,7 +180,7 @@ pub struct DocGet {
 impl DocGet {
     pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
         let selection = Selection::new(db, &self.collection, Some(&self.id), None)?;
-        Ok(selection.documents(db, "")?.pop().into())
+        selection.select(db, "SELECT id, doc", "")?.pop().map_or(Ok(Json::Null), document)
     }
 }
 
@@ -161,11 +192,11 @@ pub struct DocFind {
     collection: String,
     /// A JSON filter (default: all documents)
     #[arg(value_parser = parse_object)]
-    filter: Option<Object>,
+    pub(crate) filter: Option<Object>,
     /// Paths to sort by, before _id; a leading - sorts in descending order
     #[arg(long, value_delimiter = ',', allow_hyphen_values = true)]
     #[serde(default)]
-    sort: Vec<String>,
+    pub(crate) sort: Vec<String>,
     /// The maximum number of documents (default: 100)
     #[arg(long)]
     limit: Option<u32>,
@@ -180,22 +211,32 @@ pub struct DocFind {
 
 impl DocFind {
     pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
-        let selection = Selection::new(db, &self.collection, None, self.filter.as_ref())?;
-        let mut order = String::from("ORDER BY ");
-        for key in &self.sort {
-            let (path, direction) =
-                key.strip_prefix('-').map_or((key.as_str(), "ASC"), |path| (path, "DESC"));
-            order += &format!("{} {direction}, ", Field::new(path)?.value);
+        let mut selection = Selection::new(db, &self.collection, None, self.filter.as_ref())?;
+        let mut order = String::new();
+        if !self.sort.is_empty() {
+            let planner = Planner::new(db, &table(&self.collection)?)?;
+            for key in &self.sort {
+                let (terms, index) = planner.order(key)?;
+                // SQLite would rather sort the whole table than the ties of an index.
+                if let (Some(index), Some(table)) = (index, &mut selection.table)
+                    && order.is_empty()
+                    && !selection.is_bounded
+                {
+                    table.push_str(&format!(" INDEXED BY {}", quote(index)));
+                }
+                order += &format!("{terms}, ");
+            }
         }
+
         // The plus sign keeps the planner from scanning in id order where an index on a filtered path exists.
         let by_id = self.filter.as_ref().is_none_or(|filter| filter.is_empty() || filter.contains_key(ID));
-        order += if by_id { "id " } else { "+id " };
-        order += &page(self.limit, self.offset)?;
+        order += if by_id { "id" } else { "+id" };
+        let page = Page::new(self.limit, self.offset)?;
         if self.explain {
-            let steps = selection.select(db, "EXPLAIN QUERY PLAN SELECT id, doc", &order)?;
+            let steps = selection.select(db, "EXPLAIN QUERY PLAN SELECT id, doc", &page.clauses(&order))?;
             return Ok(steps.iter().filter_map(|step| step.last()).map(Value::to_json).collect());
         }
-        Ok(selection.documents(db, &order)?.into())
+        selection.documents(db, &order, &page)
     }
 }
 
@@ -207,7 +248,7 @@ pub struct DocCount {
     collection: String,
     /// A JSON filter (default: all documents)
     #[arg(value_parser = parse_object)]
-    filter: Option<Object>,
+    pub(crate) filter: Option<Object>,
 }
 
 impl DocCount {
@@ -232,7 +273,7 @@ pub struct DocPatch {
     id: Option<String>,
     /// A JSON filter
     #[arg(long, value_parser = parse_object)]
-    filter: Option<Object>,
+    pub(crate) filter: Option<Object>,
 }
 
 impl DocPatch {
@@ -242,7 +283,7 @@ impl DocPatch {
             return Err(Error::invalid("a patch cannot change _id"));
         }
         let mut selection = Selection::new(db, &self.collection, self.id.as_deref(), self.filter.as_ref())?;
-        let patch = selection.filter.bind(&to_stored(self.patch.clone())?.into())?;
+        let patch = bind(&mut selection.parameters, Value::Text(to_stored(self.patch.clone())?));
         match (selection.change(db, "UPDATE", &format!("SET doc = json_patch(doc, {patch})"))?, &self.id) {
             (0, Some(id)) if self.filter.is_some() => {
                 Err(not_found(format_args!("a matching document {id:?}")))
@@ -264,7 +305,7 @@ pub struct DocDelete {
     id: Option<String>,
     /// A JSON filter
     #[arg(long, value_parser = parse_object)]
-    filter: Option<Object>,
+    pub(crate) filter: Option<Object>,
 }
 
 impl DocDelete {
@@ -272,53 +313,5 @@ impl DocDelete {
         require_target(&self.id, &self.filter)?;
         let selection = Selection::new(db, &self.collection, self.id.as_deref(), self.filter.as_ref())?;
         Ok(json!({ "deleted": selection.change(db, "DELETE FROM", "")? }))
-    }
-}
-
-/// Creates, replaces or drops the index on a list of paths.
-#[derive(Args, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct DocIndex {
-    /// The collection
-    collection: String,
-    /// The paths, such as address.city
-    #[arg(required = true)]
-    paths: Vec<String>,
-    /// Reject documents that have the same values at these paths
-    #[arg(long)]
-    #[serde(default)]
-    unique: bool,
-    /// Drop the index
-    #[arg(long, conflicts_with = "unique")]
-    #[serde(default)]
-    drop: bool,
-}
-
-impl DocIndex {
-    pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
-        const MAX_PATHS: usize = 16;
-        require_at_most(self.paths.len(), MAX_PATHS, "paths in an index")?;
-        let values = self.paths.iter().map(|path| Ok(Field::new(path)?.value));
-        let values = values.collect::<Result<Vec<_>, Error>>()?.join(", ");
-        if values.is_empty() {
-            return Err(Error::invalid("an index needs at least one path"));
-        }
-        // Index names ignore case, but paths do not.
-        let escape = |c: char| match c.is_ascii_uppercase() || matches!(c, ',' | '^') {
-            true => format!("^{c}"),
-            false => c.to_string(),
-        };
-        let paths: Vec<String> = self.paths.iter().map(|path| path.chars().map(escape).collect()).collect();
-        let name = format!("{}({})", table(&self.collection)?, paths.join(","));
-        if self.drop && !exists(db, &name)? {
-            return Err(not_found(format_args!("index {name}")));
-        }
-        db.execute(&format!("DROP INDEX IF EXISTS {}", quote(&name)), [])?;
-        if self.drop {
-            return Ok(json!({ "deleted": 1 }));
-        }
-        let (table, unique) = (create(db, &self.collection)?, if self.unique { "UNIQUE" } else { "" });
-        db.execute(&format!("CREATE {unique} INDEX {} ON {table}({values})", quote(&name)), [])?;
-        Ok(json!({ "index": name }))
     }
 }

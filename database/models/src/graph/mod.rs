@@ -7,7 +7,8 @@ pub use walk::{Direction, Walk};
 use crate::cli::parse_object;
 use crate::documents::Object;
 use crate::json::{from_stored, to_stored};
-use crate::store::{Store, VALUE_OVERHEAD, at, ensure, exists, page, require_at_most};
+use crate::page::Page;
+use crate::store::{Store, VALUE_OVERHEAD, at, ensure, exists, require_at_most};
 use clap::Args;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -173,7 +174,7 @@ impl GraphNeighbors {
     pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
         require_node(db, &self.id)?;
         let edges = edges_sql(self.direction.unwrap_or_default(), "source, label, target, properties");
-        let sql = format!("{edges} ORDER BY neighbor, label, source {}", page(self.limit, self.offset)?);
+        let page = Page::new(self.limit, self.offset)?;
         let parameters = [Value::Text(self.id.clone()), self.label.clone().map_or(Value::Null, Value::Text)];
         let neighbor = |row: &Vec<Value>| {
             let [id, source, label, target] = [0, 1, 2, 3].map(|column| row[column].to_json());
@@ -182,7 +183,7 @@ impl GraphNeighbors {
                 json!({ "source": source, "label": label, "target": target, "properties": properties });
             Ok(json!({ "node": node(db, id.as_str().unwrap_or_default())?, "edge": edge }))
         };
-        db.select(&sql, &parameters)?.rows.iter().map(neighbor).collect()
+        page.select(db, &edges, "neighbor, label, source", &parameters)?.rows.iter().map(neighbor).collect()
     }
 }
 

@@ -1,9 +1,11 @@
 //! Lists series, and reads their points or aggregates.
 
+use super::admission::OVERLAPPING_ROLLUPS;
 use super::summary::{Aggregate, POINTS, ROLLUPS, Summary};
 use super::{Tags, times};
 use crate::json::from_stored;
-use crate::store::{Store, VALUE_OVERHEAD, exists, page, require_at_most, size};
+use crate::page::Page;
+use crate::store::{Store, VALUE_OVERHEAD, exists, require_at_most, size};
 use clap::Args;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -30,15 +32,15 @@ pub struct SeriesList {
 
 impl SeriesList {
     pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
-        let page = page(self.limit, self.offset)?;
+        let page = Page::new(self.limit, self.offset)?;
         if !exists(db, "stead_series")? {
             return Ok(json!([]));
         }
-        let sql = format!(
+        let sql =
             "SELECT json_object('id', id, 'measurement', measurement, 'field', field, 'tags', json(tags))
-             FROM stead_series WHERE ?1 IS NULL OR measurement = ?1 ORDER BY measurement, field, tags {page}"
-        );
-        let rows = db.select(&sql, &[self.measurement.clone().map_or(Value::Null, Value::Text)])?.rows;
+                   FROM stead_series WHERE ?1 IS NULL OR measurement = ?1";
+        let measurement = self.measurement.clone().map_or(Value::Null, Value::Text);
+        let rows = page.select(db, sql, "measurement, field, tags", &[measurement])?.rows;
         rows.iter().map(|row| from_stored(row[0].to_json().as_str().unwrap_or_default())).collect()
     }
 }
@@ -107,6 +109,10 @@ impl SeriesQuery {
                 continue;
             };
             let (id, key): (i64, (String, _)) = (series.get(0)?, (series.get(1)?, tags));
+            if aggregate.is_some() {
+                require_whole_rollups(db, id, (first, last), bucket)?;
+            }
+
             let mut buckets = groups.remove(&key).unwrap_or_default();
             let is_new = buckets.is_empty();
             for source in sources {
@@ -134,6 +140,14 @@ impl SeriesQuery {
                 groups.insert(key, buckets);
             }
         }
+
+        if let Some(aggregate) = aggregate {
+            groups
+                .values()
+                .flat_map(Buckets::values)
+                .try_for_each(|summary| summary.require_exact(aggregate))?;
+        }
+
         let describe = |((field, tags), buckets): ((String, Tags), Buckets)| {
             let point = |(start, summary): (i64, Summary)| {
                 let time = times::format(width.map_or(summary.time, |_| start));
@@ -152,4 +166,31 @@ impl SeriesQuery {
         tags.retain(|name, _| self.group_by.as_ref().is_none_or(|names| names.contains(name)));
         Ok(matches.then_some(tags))
     }
+}
+
+/// Fails if the range or a bucket includes only a part of a rollup, whose points cannot be told apart.
+fn require_whole_rollups(
+    db: &Store<'_>,
+    series: i64,
+    (first, last): (i64, i64),
+    bucket: &dyn Fn(i64) -> i64,
+) -> Result<(), Error> {
+    let mut select = db.prepare_cached(OVERLAPPING_ROLLUPS)?;
+    for period in select.query_map((series, first, last), |row| row.try_into())? {
+        let (start, end): (i64, i64) = period?;
+        let (subject, advice) = if start < first || last < end {
+            ("the range", "start and end it at multiples of the rollup's width")
+        } else if bucket(start) != bucket(end) {
+            ("a time bucket", "use a multiple of the rollup's width")
+        } else {
+            continue;
+        };
+
+        return Err(Error::invalid(format!(
+            "{subject} divides the rollup of the points from {} to {}; {advice}",
+            times::format(start),
+            times::format(end)
+        )));
+    }
+    Ok(())
 }
