@@ -5,9 +5,11 @@ use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as JsonValue;
+use serde_json::value::RawValue;
 use std::collections::HashMap;
 use std::time::Duration;
-use stead_database::{Databases, Error, MAX_VALUE_BYTES, Session, Status, Value, keyword, split};
+use stead_database::sql::json_digits;
+use stead_database::{Databases, Error, MAX_VALUE_BYTES, Session, Status, Value, keyword, numbers, split};
 use stead_module::Host;
 use stead_module::api::{Json, JsonBody, Path, Service};
 use stead_module::auth::Caller;
@@ -23,7 +25,8 @@ pub struct SqlRequest {
     pub sql: String,
     /// The values of `$1`, `$2` and so on, for a single statement.
     #[serde(default)]
-    pub parameters: Vec<JsonValue>,
+    #[schemars(with = "Vec<JsonValue>")]
+    pub parameters: Vec<Box<RawValue>>,
     /// Reads the state at this RFC 3339 time.
     pub at: Option<String>,
     /// Refuses every statement that would write, until the session ends.
@@ -62,8 +65,9 @@ pub struct SqlResponse {
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub struct SqlResult {
     pub columns: Vec<String>,
-    /// A blob is `\x` and hexadecimal digits.
-    pub rows: Vec<Vec<JsonValue>>,
+    /// A blob is `\x` and hexadecimal digits. A `numeric` can have more digits than a float holds.
+    #[schemars(with = "Vec<Vec<JsonValue>>")]
+    pub rows: Vec<Vec<Box<RawValue>>>,
     /// The rows that were inserted, updated or deleted.
     pub changes: u64,
 }
@@ -94,18 +98,24 @@ impl Transactions {
 async fn execute(
     session: &mut Session,
     sql: &str,
-    parameters: Vec<Value>,
+    parameters: &[JsonValue],
     budget: &mut usize,
 ) -> Result<SqlResult, Error> {
-    let mut chunk = session.execute(sql, parameters).await?;
-    let columns = chunk.columns.iter().map(|column| column.name.clone()).collect();
+    let (request, values) = json_digits::bind(sql, parameters);
+    let mut chunk = session.execute(&request, values).await?;
+    let types = std::mem::take(&mut chunk.columns);
+    let columns = types.iter().map(|column| column.name.clone()).collect();
     let mut result = SqlResult { columns, rows: Vec::new(), changes: chunk.changes };
     loop {
         let too_large =
             || Error::new("54000", "the results exceed 16 MiB; add a LIMIT, or use `stead db export`");
         *budget =
             budget.checked_sub(chunk.rows.iter().flatten().map(Value::size).sum()).ok_or_else(too_large)?;
-        result.rows.extend(chunk.rows.iter().map(|row| row.iter().map(Value::to_json).collect()));
+        for row in &chunk.rows {
+            let cells = types.iter().zip(row).map(|(column, value)| json_digits::write(column, value));
+            let cells: Result<Vec<_>, _> = cells.map(RawValue::from_string).collect();
+            result.rows.push(cells.map_err(|error| Error::new("XX000", error.to_string()))?);
+        }
         if !chunk.more {
             return Ok(result);
         }
@@ -122,6 +132,11 @@ async fn execute_script(
     if statements.len() != 1 && !request.parameters.is_empty() {
         return Err(Error::invalid("parameters require exactly one statement"));
     }
+    let parameters = request.parameters.iter().map(|json| numbers::parse(json.get()));
+    let parameters: Vec<JsonValue> = parameters
+        .collect::<Result<_, _>>()
+        .map_err(|error| Error::invalid(format!("invalid parameter: {error}")))?;
+
     let keywords: Vec<_> = statements.iter().map(|sql| keyword(sql)).collect();
     let has = |wanted: &[&str]| keywords.iter().any(|keyword| wanted.contains(&keyword.as_str()));
     let reads =
@@ -133,11 +148,10 @@ async fn execute_script(
         session.execute(begin, Vec::new()).await?;
     }
     for (sql, number) in statements.iter().zip(1..) {
-        let parameters = request.parameters.iter().map(Value::from_json).collect();
         let escapes = session.status() == Status::Idle || ["COMMIT", "END"].contains(&keyword(sql).as_str());
         let result = match wrap && escapes {
             true => Err(Error::new("25P01", "COMMIT and ROLLBACK require a BEGIN")),
-            false => execute(session, sql, parameters, &mut budget).await,
+            false => execute(session, sql, &parameters, &mut budget).await,
         };
         results.push(result.map_err(|error| match statements.len() {
             1 => error,

@@ -139,6 +139,19 @@ impl Session {
         self.tenant_number << 44 | self.shared.database
     }
 
+    /// The part of an [id](Self::id) that the databases of one tenant share.
+    pub fn tenant_of(id: u64) -> u64 {
+        id >> 44
+    }
+
+    /// Whether the caller may read another database, which must have the same owner as this one.
+    pub fn may_read(&self, name: &str) -> Result<bool, Error> {
+        match self.shared.databases.authorize(&self.caller, name, false) {
+            Err(error) if error.is("42501") => Ok(false),
+            decision => decision.map(|()| true),
+        }
+    }
+
     /// The service of the session's tenant.
     pub fn databases(&self) -> &Arc<Databases> {
         &self.shared.databases
@@ -355,6 +368,16 @@ impl Session {
             lock_timeout: self.lock_timeout,
             reads_memtable: self.reads_memtable,
         })
+    }
+
+    /// Drops the temporary tables, views and triggers. Call it only outside a transaction.
+    pub async fn discard_temporary(&mut self) -> Result<(), Error> {
+        let objects = self.execute("SELECT 1 FROM temp.sqlite_schema LIMIT 1", Vec::new()).await?;
+        // They end with their connection. Pools call this often, so a connection without any is kept.
+        if !objects.rows.is_empty() {
+            self.unlink();
+        }
+        Ok(())
     }
 
     /// Makes the rest of the session read-only. No statement can undo that.

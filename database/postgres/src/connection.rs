@@ -219,7 +219,7 @@ impl Connection {
             Command::Reset(name) => self.variables.reset(name.as_deref()).map(|()| "RESET"),
             Command::Deallocate(name) => self.prepared.deallocate(name.as_deref()),
             Command::Close(name) => self.prepared.close_cursor(name.as_deref()),
-            Command::DiscardAll => self.discard_all(),
+            Command::DiscardAll => Box::pin(self.discard_all()).await,
             Command::Ignored(tag) => Ok(*tag),
             _ => self.control_transaction(statement).await,
         };
@@ -281,10 +281,11 @@ impl Connection {
         self.variables.show(name, read_only)
     }
 
-    fn discard_all(&mut self) -> Result<&'static str, Error> {
+    async fn discard_all(&mut self) -> Result<&'static str, Error> {
         if self.transaction.is_open() {
             return Err(Error::new("25001", "DISCARD ALL cannot run inside a transaction block"));
         }
+        self.session.discard_temporary().await?;
         self.prepared = Prepared::default();
         self.variables.reset(None)?;
         Ok("DISCARD ALL")

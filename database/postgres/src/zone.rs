@@ -29,7 +29,7 @@ pub fn of_setting(text: &str) -> Result<Zone, Error> {
 /// Like [`decode`], but a `timestamptz` without an offset is a local time in `zone`.
 pub fn decode_in(zone: &Zone, bytes: &[u8], of: Type, binary: bool) -> Result<Value, Error> {
     match of {
-        Type::Timestamptz if !binary => decode(zone.qualify(utf8(bytes)?).as_bytes(), of, false),
+        Type::Timestamptz if !binary => decode(zone.qualify(utf8(bytes)?)?.as_bytes(), of, false),
         _ => decode(bytes, of, binary),
     }
 }

@@ -1,9 +1,10 @@
 //! The JSON form of values. The engine converts their text to the column's type.
 
+use crate::Result;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use stead_database::rusqlite::types::ValueRef;
-use stead_database::{Type, Value};
+use stead_database::{Error, Type, Value, numbers};
 
 /// The JSON form of a column. Catalogs and plans carry it between nodes of different releases.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -44,6 +45,12 @@ impl Kind {
             (Self::Boolean, ValueRef::Integer(number)) => (number != 0).into(),
             (_, ValueRef::Text(bytes)) => {
                 let text = String::from_utf8_lossy(bytes);
+                // A view's computed decimal is marked if no float holds it.
+                if matches!(self, Self::Any | Self::Canonical(Type::Numeric(_)))
+                    && let Some(digits) = stead_database::numbers::digits(&text)
+                {
+                    return output.push_str(digits);
+                }
                 if self == Self::Json && serde_json::from_str::<IgnoredAny>(&text).is_ok() {
                     return output.push_str(&text);
                 }
@@ -69,9 +76,14 @@ impl Kind {
     }
 }
 
-pub fn number(text: &str) -> Option<Value> {
-    let real = || text.parse().ok().filter(|real: &f64| real.is_finite()).map(Value::Real);
-    text.parse().ok().map(Value::Integer).or_else(real)
+/// The value of text that is a number. It fails rather than round.
+pub fn number(text: &str) -> Result<Option<Value>> {
+    if !text.parse().is_ok_and(f64::is_finite) {
+        return Ok(None);
+    }
+    let inexact =
+        || Error::new("22003", format!("{text:.40} cannot be stored exactly: round it to 15 digits"));
+    numbers::to_value(text).map(Some).ok_or_else(inexact)
 }
 
 pub fn boolean(text: &str) -> Option<Value> {
@@ -83,9 +95,9 @@ pub fn boolean(text: &str) -> Option<Value> {
 }
 
 /// The SQL value of a JSON scalar. Any other input remains text.
-pub fn scalar(json: &str) -> Value {
+pub fn scalar(json: &str) -> Result<Value> {
     let text = || Value::Text(serde_json::from_str(json).unwrap_or_else(|_| json.to_owned()));
-    number(json).or_else(|| boolean(json)).unwrap_or_else(text)
+    Ok(number(json)?.or_else(|| boolean(json)).unwrap_or_else(text))
 }
 
 pub fn json_string(text: &str) -> String {

@@ -77,8 +77,6 @@ VOLATILE = {
     "now": "now() = current_timestamp",
     "gen_random_uuid": "substr(gen_random_uuid()::text, 15, 1)",
 }
-# The last digit of a float depends on the library, and SQLite's json() removes spaces.
-APPROXIMATE = re.compile(r"select (cbrt|asinh|acosh|atanh|degrees|json|pow.*float8)\b")
 
 Signature = namedtuple("Signature", "verdict name types is_operator")
 
@@ -203,7 +201,7 @@ def test_listed_signatures(edges, limit):
             if "json" in types and row.name in ("greatest", "least", "nullif", "count"):
                 continue
             for sql in dict.fromkeys(probes(row, types, limit)):
-                outcomes[outcome(edges, sql, exact=not APPROXIMATE.match(sql))] += 1
+                outcomes[outcome(edges, sql)] += 1
         total += outcomes
         if outcomes["same"] < max(1, outcomes["refused"]):
             unproven.append((row, outcomes))
@@ -253,7 +251,7 @@ def test_every_function_of_sqlite_is_listed(edges):
 
 def test_sqlite_forms_keep_their_meaning(edges):
     sql = r"""select format('%05d', 7), length(123), max(1, 2), 'a b' regexp 'a\b', 'a' = 'A' collate nocase,
-        json_object('a', 1), c_jsonb ->> '$[1]', date('2030-01-31', '+1 day')::text from edges where id = 0"""
+        json_object('a', 1), json_extract(c_jsonb, '$[1]'), date('2030-01-31', '+1 day')::text from edges where id = 0"""
     expected = ("00007", 3, 2, True, True, {"a": 1}, "x", "2030-02-01")
     assert edges.stead.execute(sql).fetchone() == expected
 

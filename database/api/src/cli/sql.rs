@@ -5,6 +5,7 @@ use crate::query::{SqlRequest, SqlResponse, SqlResult};
 use rustyline::DefaultEditor;
 use rustyline::error::ReadlineError;
 use serde_json::Value as Json;
+use serde_json::value::{RawValue, to_raw_value};
 use std::io::{IsTerminal, Read};
 use stead_cli::client::Client;
 use stead_cli::output::{self, count, escape_line};
@@ -24,14 +25,15 @@ fn print_result(result: &SqlResult) {
         }
         return;
     }
-    let cell = |value: &Json| match value {
-        Json::Null => "NULL".to_owned(),
-        Json::String(text) if result.columns.len() == 1 => text.clone(),
-        Json::String(text) => escape_line(text),
-        number => number.to_string(),
+    let cell = |json: &RawValue| match serde_json::from_str::<Option<String>>(json.get()) {
+        Ok(None) => "NULL".to_owned(),
+        Ok(Some(text)) if result.columns.len() == 1 => text,
+        Ok(Some(text)) => escape_line(&text),
+        // Any other value is a number, which keeps its digits.
+        Err(_) => escape_line(json.get()),
     };
     let mut lines = vec![result.columns.iter().map(|name| escape_line(name)).collect::<Vec<_>>()];
-    lines.extend(result.rows.iter().map(|row| row.iter().map(cell).collect()));
+    lines.extend(result.rows.iter().map(|row| row.iter().map(|json| cell(json)).collect()));
     let width =
         |column: usize| lines.iter().map(|cells| cells[column].chars().count()).max().unwrap_or(0).min(80);
     let widths: Vec<_> = (0..result.columns.len()).map(width).collect();
@@ -69,8 +71,10 @@ pub async fn run(global: &Global, client: &Client, query: Query) -> Result<(), F
         Ok(Json::Number(number)) if number.to_string() == *text => Json::Number(number),
         _ => text.as_str().into(),
     };
+    let parameters: Result<Vec<_>, _> =
+        query.parameters.iter().map(|text| to_raw_value(&parameter(text))).collect();
     let mut request = SqlRequest {
-        parameters: query.parameters.iter().map(parameter).collect(),
+        parameters: parameters.map_err(|error| Failure::usage(format!("invalid parameter: {error}")))?,
         at: query.at.parse()?,
         timeout_secs: query
             .timeout

@@ -4,6 +4,7 @@ use super::catalog::{Catalog, Spellings, Table, TableColumn};
 use super::lexer::Tokens;
 use super::runtime::temporal::clock::LocalClock;
 use super::types::Kind;
+use super::upkeep::Survey;
 use super::{Translation, runtime, translate};
 use crate::{Error, Value, quote};
 use hashlink::LruCache;
@@ -27,6 +28,7 @@ type Tables = HashMap<(Option<String>, String), Option<Arc<Table>>>;
 pub struct Translator {
     statements: LruCache<String, Arc<Translation>>,
     tables: Tables,
+    survey: Option<Arc<Survey>>,
     spellings: Arc<Spellings>,
     generation: u64,
     /// Set when this connection prepares a change of the schema.
@@ -42,6 +44,7 @@ impl Translator {
         Self {
             statements: LruCache::new(CACHED_STATEMENTS),
             tables: Tables::new(),
+            survey: None,
             spellings,
             generation: 0,
             altered: Arc::default(),
@@ -94,6 +97,15 @@ impl Translator {
     fn clear(&mut self) {
         self.statements.clear();
         self.tables.clear();
+        self.survey = None;
+    }
+
+    /// The triggers and conflict clauses of the current schema.
+    pub(super) fn survey(&mut self, connection: &Connection) -> Result<Arc<Survey>, Error> {
+        if let Some(survey) = &self.survey {
+            return Ok(survey.clone());
+        }
+        Ok(self.survey.insert(Arc::new(Survey::load(connection)?)).clone())
     }
 
     fn validate(&mut self, connection: &Connection) -> rusqlite::Result<()> {
@@ -199,6 +211,11 @@ impl Translator {
                 _ => error.clone(),
             });
         }
+        for constant in &translation.constants {
+            // In a condition, SQLite skips the operands of AND and OR that PostgreSQL skips.
+            let query = format!("SELECT CASE WHEN {constant} THEN 1 END");
+            connection.query_row(&query, [], |_| Ok(()))?;
+        }
         if request.len() + translation.sql.as_ref().map_or(0, String::len) <= MAX_CACHED_BYTES {
             self.statements.insert(request.into(), translation.clone());
         }
@@ -225,7 +242,8 @@ impl Catalog for Live<'_> {
         let mut query = self.connection.prepare_cached(&Table::full_query())?;
         let count = query.column_count();
         let rows = query.query_map((name, schema), |row| (0..count).map(|index| row.get(index)).collect())?;
-        let table = Table::from_rows(name, &rows.collect::<Result<Vec<Vec<Value>>, _>>()?).map(Arc::new);
+        let table = Table::from_rows(name, &rows.collect::<Result<Vec<Vec<Value>>, _>>()?);
+        let table = table.map(Table::with_widths).transpose()?.map(Arc::new);
         self.tables.insert(key, table.clone());
         Ok(table)
     }

@@ -102,7 +102,7 @@ fn ambiguity(tokens: &Tokens<'_>) -> Option<String> {
         Kind::Word if token.is("current_time") && at > *result => current_time(tokens, at),
         Kind::Word => word(tokens, at),
         Kind::String => string(tokens, at),
-        Kind::Blob => blob(tokens, at, last_open),
+        Kind::Blob => blob(tokens, at, last_open, *result),
         _ => None,
     })
 }
@@ -229,7 +229,7 @@ fn is_type(token: &Token<'_>) -> bool {
 
 /// `x'ff'` is a bit string in PostgreSQL, which cannot be stored in a `bytea` column or compared with one.
 /// In those places, and in SQLite's own functions, it is therefore SQLite's blob.
-fn blob(tokens: &Tokens<'_>, at: usize, last_open: usize) -> Option<String> {
+fn blob(tokens: &Tokens<'_>, at: usize, last_open: usize, result: usize) -> Option<String> {
     let before = tokens.before(at, 1);
     let after = tokens.at(at + 1);
     let is_argument = tokens.at(last_open).partner > at;
@@ -237,7 +237,7 @@ fn blob(tokens: &Tokens<'_>, at: usize, last_open: usize) -> Option<String> {
     let is_blob = if is_argument && function.is_name() {
         !function.is_any("cast length bit_length substring concat format coalesce nullif greatest least")
     } else {
-        tokens.at(0).is_any("insert update create alter") && !before.is("returning")
+        tokens.at(0).is_any("insert update create alter") && at < result
             || is_argument && function.is("in")
             || before.is_any(COMPARISONS) && tokens.before(at, 2).kind != Kind::String
             || after.is_any(COMPARISONS) && tokens.at(at + 2).kind != Kind::String

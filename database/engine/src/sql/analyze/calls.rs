@@ -3,7 +3,7 @@
 use super::compare::Comparison;
 use super::signatures::kind_of;
 use super::typed::{Form, Typed, list};
-use super::{Analyzer, Place, Result, clause, lowercase, unsupported};
+use super::{Analyzer, Result, clause, lowercase, unsupported};
 use crate::sql::runtime::math::{BINARY, UNARY};
 use crate::sql::{Declared, Kind};
 use crate::{Error, Value};
@@ -63,6 +63,10 @@ impl Call {
             true => format!("{argument} ORDER BY {argument}"),
             false => argument.into(),
         }
+    }
+
+    fn is_window(&self) -> bool {
+        !self.distinct && self.tail.contains("OVER ")
     }
 
     pub fn print(&self, name: &str, arguments: &str) -> String {
@@ -155,6 +159,12 @@ impl Analyzer<'_> {
             _ if is_any(name, "concat concat_ws format") && value.kind != Kind::Unknown => {
                 this.text_part(value)
             }
+            // SQLite's functions embed an argument as JSON only if it comes from one of them.
+            Kind::Json | Kind::Jsonb
+                if this.postgres && name.starts_with("json") && value.declared && !value.is_column =>
+            {
+                Ok(value.derived(this.edit(format!("json({})", value.sql))))
+            }
             _ if takes_text && value.parameter.is_none() => this.text(value),
             _ if value.json.is_some()
                 && is_any(
@@ -214,6 +224,12 @@ impl Analyzer<'_> {
             }
             ("sum", [value]) if self.postgres && value.is_real() => {
                 value.derived(self.edit(call.print("stead_real_sum", &value.sql)))
+            }
+            ("json", [value])
+                if self.is_checked()
+                    && matches!(kind_of(value), Kind::Unknown | Kind::Text | Kind::Json | Kind::Jsonb) =>
+            {
+                self.json_cast(std::mem::take(value))?
             }
             // This is a cast in PostgreSQL. With `json`, SQLite's functions still take the result for JSON.
             ("jsonb", [value])
@@ -331,18 +347,24 @@ impl Analyzer<'_> {
         }
         self.each(values, |this, value| Ok(this.apply("stead_rank", &Typed { kind: result.kind, ..value })))?;
         let form = if result.is_wide() { Form::Digits } else { Form::Canonical };
-        Ok(Some(
-            result.derived(format!("stead_unrank({})", call.print(name, &list(&*values)))).with_form(form),
-        ))
+        let arguments = list(&*values);
+        // PostgreSQL has its own rules for choosing between equal values. With several arguments, `min` is SQLite's.
+        let sql = match name {
+            "greatest" | "least" if self.postgres => call.print(&format!("stead_{name}"), &arguments),
+            _ if !self.postgres || values.len() > 1 => call.print(name, &arguments),
+            _ if call.is_window() => call.print(&format!("stead_{name}"), &format!("{arguments}, 1")),
+            _ => call.print(&format!("stead_{name}"), &arguments),
+        };
+        Ok(Some(result.derived(format!("stead_unrank({sql})")).with_form(form)))
     }
 
     fn aggregate(&mut self, call: &Call, values: &mut [Typed]) -> Result<Option<Typed>> {
         let (name @ ("sum" | "avg"), [value]) = (call.name.as_str(), values) else {
             return Ok(None);
         };
-        if self.postgres && value.kind == Kind::Float && self.place == Place::Statement {
+        if self.postgres && value.kind == Kind::Float {
             let number = self.plain(value.clone()).sql;
-            let arguments = match !call.distinct && call.tail.contains("OVER ") {
+            let arguments = match call.is_window() {
                 true => number + ", 1",
                 false => call.sorted(&number),
             };
@@ -445,6 +467,8 @@ impl Analyzer<'_> {
         self.each(values, |this, value| Ok(this.plain(value)))?;
         let (arguments, declared) = (list(&*values), first.declared);
         Ok(Some(match name {
+            "abs" if first.width().is_some() => self
+                .check_range(Typed::new(call.print(name, &arguments), first.kind, declared), first.width()),
             "abs" => Typed::new(
                 call.print(name, &arguments),
                 if first.kind.is_number() { first.kind } else { Kind::Any },
@@ -454,15 +478,14 @@ impl Analyzer<'_> {
                 Typed::new(self.edit(format!("CAST(sign({arguments}) AS REAL)")), Kind::Float, declared)
             }
             "sign" => Typed::new(call.print(name, &arguments), Kind::Int8, declared),
-            "exp" | "pow" | "power" | "sinh" | "cosh" | "asinh" | "acosh" | "atanh"
-                if self.postgres && is_strict =>
-            {
-                Typed::new(
-                    self.edit(format!("stead_float_function('{name}', {arguments})")),
-                    Kind::Float,
-                    true,
-                )
+            "cbrt" | "asinh" | "acosh" | "atanh" | "degrees" | "radians" if self.postgres && is_strict => {
+                Typed::new(self.edit(format!("stead_libm('{name}', {arguments})")), Kind::Float, true)
             }
+            "exp" | "pow" | "power" | "sinh" | "cosh" if self.postgres && is_strict => Typed::new(
+                self.edit(format!("stead_float_function('{name}', {arguments})")),
+                Kind::Float,
+                true,
+            ),
             // SQLite rounds a tie away from zero, and PostgreSQL to the even number.
             _ if is_strict
                 && first.kind.is_number()

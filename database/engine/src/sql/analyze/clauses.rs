@@ -3,6 +3,7 @@
 use super::write::find;
 use super::{Analyzer, Result, lowercase, unsupported};
 use crate::Error;
+use crate::sql::types::Variant;
 use crate::sql::{Kind, Table, TableColumn};
 use sqlite3_parser::ast::{
     ColumnConstraint, ColumnDefinition, Expr, Name, QualifiedName, RefArg, SortedColumn, TableConstraint,
@@ -14,6 +15,9 @@ fn check_key_column(column: &TableColumn) -> Result<()> {
     match column.declared.kind {
         Kind::Interval => {
             Err(unsupported(format!("a unique key cannot contain the interval column {}", column.name)))
+        }
+        Kind::Text if column.declared.variant == Variant::Char && column.declared.size.is_none() => {
+            Err(unsupported(format!("a unique key needs a length for the char column {}", column.name)))
         }
         _ => Ok(()),
     }

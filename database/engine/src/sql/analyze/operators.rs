@@ -1,7 +1,9 @@
 //! Arithmetic and the other operators.
 
+use super::numbers::common_width;
 use super::typed::{Form, Typed};
 use super::{Analyzer, Place, Result, show};
+use crate::sql::ranges::Width;
 use crate::sql::runtime::temporal;
 use crate::sql::{Kind, literal};
 use crate::{Error, Value};
@@ -12,18 +14,8 @@ fn missing(operator: &str, left: Kind, right: Kind) -> Error {
 }
 
 /// Whether dividing by a value cannot fail.
-fn is_safe_divisor(value: &Typed) -> bool {
+pub fn is_safe_divisor(value: &Typed) -> bool {
     value.constant.is_some() && value.sql.parse::<f64>().is_ok_and(|number| number > 0.0)
-}
-
-/// Whether a key is a literal that SQLite's `->` reads as PostgreSQL does.
-fn is_plain_key(key: &Typed) -> bool {
-    match &key.constant {
-        Some(Value::Text(name)) => !name.is_empty() && !name.contains(['$', '[', '"', '\\']),
-        // In PostgreSQL, a `jsonb` scalar is its own first and last element.
-        Some(Value::Integer(index)) => *index > 0,
-        _ => false,
-    }
 }
 
 impl Analyzer<'_> {
@@ -37,7 +29,8 @@ impl Analyzer<'_> {
             }
             _ => {}
         }
-        let (value, minus_one) = (self.operand(expr)?, Typed::of_value(Value::Integer(-1), Kind::Int4));
+        let value = self.operand(expr)?;
+        let minus_one = Typed::of_value(Value::Integer(-1), Kind::Int4).with_width(Some(Width::Int2));
         self.check_operator(&show(&operator), &[&value])?;
         Ok(match (operator, value.kind) {
             (UnaryOperator::Positive, _) => {
@@ -46,7 +39,8 @@ impl Analyzer<'_> {
             (UnaryOperator::BitwiseNot, _) => {
                 let kind = if value.kind.is_integer() { value.kind } else { Kind::Int8 };
                 let declared = self.postgres && value.declared;
-                Typed::new(format!("~ {}", self.plain(value).sql), kind, declared)
+                let width = value.width();
+                Typed::new(format!("~ {}", self.plain(value).sql), kind, declared).with_width(width)
             }
             // SQLite subtracts from zero, which gives no negative zero.
             (_, Kind::Float) if self.postgres => value.derived(self.edit(format!("({} * -1.0)", value.sql))),
@@ -86,7 +80,7 @@ impl Analyzer<'_> {
                 let (left, right) = self.listed_operands(left, &symbol, right)?;
                 let key = self.settle(right);
                 let key = self.json_text(key);
-                Ok(self.json_member(left, operator == Operator::ArrowRightShift, &key))
+                self.json_member(left, operator == Operator::ArrowRightShift, &key)
             }
             Operator::BitwiseAnd | Operator::BitwiseOr | Operator::LeftShift | Operator::RightShift => {
                 let (left, right) = self.listed_operands(left, &symbol, right)?;
@@ -112,13 +106,15 @@ impl Analyzer<'_> {
         let kind = left.kind.common(right.kind).filter(|kind| kind.is_integer());
         let is_typed = |value: &Typed| value.kind.is_integer() || value.kind == Kind::Unknown;
         let is_shift = matches!(symbol, "<<" | ">>");
+        let width = if is_shift { left.width() } else { common_width([&left, &right]) };
         let sql = if self.postgres && is_shift && is_typed(&left) && is_typed(&right) {
-            let bits = if left.kind == Kind::Int8 { 64 } else { 32 };
+            let narrow = width.filter(|_| self.has_current_rules()).unwrap_or(Width::Int4);
+            let bits = if left.kind == Kind::Int8 { 64 } else { narrow as u8 };
             self.edit(format!("stead_shift('{symbol}', {} | 0, {} | 0, {bits})", left.sql, right.sql))
         } else {
             format!("{} {symbol} {}", left.sql, right.sql)
         };
-        Typed::new(sql, kind.unwrap_or(Kind::Int8), left.declared || right.declared)
+        Typed::new(sql, kind.unwrap_or(Kind::Int8), left.declared || right.declared).with_width(width)
     }
 
     fn concatenate(&mut self, left: Typed, right: Typed) -> Result<Typed> {
@@ -137,40 +133,6 @@ impl Analyzer<'_> {
         Ok(Typed::new(sql, Kind::Text, false))
     }
 
-    fn json_member(&mut self, document: Typed, unquoted: bool, key: &Typed) -> Typed {
-        self.infer(key, Kind::Text);
-        let document = self.plain(document);
-        let kind = if document.kind == Kind::Jsonb { Kind::Jsonb } else { Kind::Json };
-        // A path is SQLite's syntax, so it keeps SQLite's meaning.
-        let is_path = ["'$.", "'$[", "'$'"].iter().any(|start| key.sql.starts_with(start));
-        let is_postgres = self.postgres && document.kind.is_json() && !is_path;
-        // SQLite reformats the value and takes the first of repeated keys, which is right only for `jsonb`.
-        let is_native = !is_postgres || !document.declared || kind == Kind::Jsonb && is_plain_key(key);
-        let member = if is_native {
-            format!("{} -> {}", document.sql, key.sql)
-        } else {
-            // A column may hold SQLite's binary JSON.
-            let text = match document.is_column {
-                true => format!("iif(typeof({0}) = 'blob', json({0}), {0})", document.sql),
-                false => document.sql.clone(),
-            };
-            self.edit(format!("stead_member({text}, {}, '{}')", key.sql, kind.name()))
-        };
-        if !unquoted {
-            return Typed::new(member, kind, document.declared);
-        }
-        // This form matches the indexes of both dialects.
-        let sql = match is_native || document.is_column && is_plain_key(key) {
-            true => format!("{} ->> {}", document.sql, key.sql),
-            false => format!("{member} ->> '$'"),
-        };
-        let member = match is_native || kind == Kind::Jsonb {
-            true => member,
-            false => format!("stead_json_source({member})"),
-        };
-        Typed { json: is_postgres.then_some(member), ..Typed::new(sql, Kind::Any, false) }
-    }
-
     pub fn arithmetic(&mut self, operator: &str, left: Typed, right: Typed) -> Result<Typed> {
         if let Some(result) = self.real_arithmetic(operator, &left, &right)? {
             return Ok(result);
@@ -180,7 +142,7 @@ impl Analyzer<'_> {
             || is_declared(&right)
             || self.postgres && left.kind != Kind::Any && right.kind != Kind::Any;
         if is_strict && (left.kind.is_temporal() || right.kind.is_temporal()) {
-            return self.time_arithmetic(operator, left, right);
+            return Ok(self.time_arithmetic(operator, left, right)?.with_width(Some(Width::Int4)));
         }
         let number = |other: &Typed| {
             if other.kind.is_number() { other.kind } else { Kind::Float }
@@ -212,7 +174,7 @@ impl Analyzer<'_> {
         let (function, kind, is_native) = if left.kind == Kind::Float || right.kind == Kind::Float {
             let are_numbers = left.kind.is_number() && right.kind.is_number();
             let is_safe = are_numbers && (!divides || operator == "/" && is_safe_divisor(&right));
-            match self.postgres && self.place != Place::Definition && operator != "%" {
+            match self.postgres && operator != "%" {
                 true => ("stead_double", Kind::Float, false),
                 false => ("stead_float", Kind::Float, is_safe),
             }
@@ -220,6 +182,8 @@ impl Analyzer<'_> {
             let (one, other) = (left.kind.scale(), right.kind.scale());
             let scale = if operator == "*" { one.saturating_add(other) } else { one.max(other) };
             return Ok(self.decimal(operator, &left, &right, scale));
+        } else if let Some(result) = self.narrow_arithmetic(operator, &left, &right) {
+            return Ok(result);
         } else {
             let kind = left.kind.common(right.kind).filter(|kind| kind.is_integer());
             let is_safe = if divides { is_safe_divisor(&right) } else { self.place == Place::Definition };

@@ -89,6 +89,7 @@ impl Analyzer<'_> {
         name: &str,
         values: &[&Typed],
     ) -> Result<&'static [Parameter]> {
+        self.refuse_bit_operation(name, values)?;
         let mut rows = list.get(name).into_iter().flatten();
         match rows.find(|row| row.accepts(values)) {
             Some(row) if !row.is_refused => Ok(&row.parameters),

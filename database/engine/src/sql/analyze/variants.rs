@@ -6,6 +6,7 @@ use super::typed::{Form, Typed};
 use super::{Analyzer, Place, Result};
 use crate::Value;
 use crate::sql::allowed::types::{Class, class, resolve};
+use crate::sql::ranges::Width;
 use crate::sql::runtime::variants::{compares_exactly, is_exact_real};
 use crate::sql::types::Variant;
 use crate::sql::{Declared, Kind, TableColumn, literal};
@@ -14,6 +15,7 @@ impl Form {
     pub fn of_type(declared: Declared) -> Self {
         match declared.variant {
             Variant::Real => Self::Single,
+            Variant::Int2 => Self::Narrow(Width::Int2),
             Variant::Char => declared.size.map_or(Self::Spaced, Self::Padded),
             _ => Self::Canonical,
         }
@@ -22,6 +24,8 @@ impl Form {
     pub fn of_column(column: &TableColumn) -> Self {
         if column.is_foreign {
             Self::Foreign(column.type_name.to_ascii_lowercase())
+        } else if let Some(width) = column.width {
+            Self::Narrow(width)
         } else if column.is_unrounded() {
             Self::Unrounded
         } else if column.is_named(&["varchar", "character varying"]) {
@@ -73,13 +77,14 @@ impl Analyzer<'_> {
         if !self.postgres {
             return Ok(());
         }
-        // In a definition that only SQLite accepts, `real` is a double.
+        // In a definition that only SQLite accepts, `real` is a double and `integer` has 64 bits.
         let is_sqlite = is_sqlite || columns.iter().any(|column| class(&column.type_name) == Class::Sqlite);
         for column in columns.iter_mut().skip(first) {
             if is_sqlite && class(&column.type_name) != Class::Foreign {
                 continue;
             }
-            // Integer columns keep 64 bits.
+            // An integer column keeps its type's name, and gets a check.
+            column.width = column.width.or(Width::of_name(&column.type_name));
             if let Some(declared) = resolve(&column.type_name)?.filter(|to| !to.kind.is_integer()) {
                 column.declared = declared;
                 column.type_name = declared.to_string();
@@ -93,6 +98,9 @@ impl Analyzer<'_> {
         // A view of an earlier release keeps its meaning.
         if !self.postgres || self.in_unchecked_view {
             return Ok(None);
+        }
+        if Declared::of_cast(name).is_ok_and(|to| to.kind == Kind::Text || to.kind.is_integer()) {
+            self.refuse_bits(value)?;
         }
         match resolve(name)? {
             Some(to) => self.cast(value.clone(), to, &to.to_string()).map(Some),

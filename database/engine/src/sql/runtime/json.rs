@@ -2,8 +2,12 @@
 
 use super::decimal::Decimal;
 use crate::{Error, Type, Value};
+use serde::de::{MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::fmt;
 
 const MAX_DEPTH: usize = 64;
 
@@ -54,14 +58,39 @@ pub fn unquote(text: &str) -> Result<Value, Error> {
     }
 }
 
+/// Finds the last member of an object that has this key. Scans call it for every row, so it builds no map.
+struct LastMember<'a>(&'a str);
+
+/// A key, which is copied only if it has escapes.
+#[derive(Deserialize)]
+struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
+
+impl<'de> Visitor<'de> for LastMember<'_> {
+    type Value = Option<&'de RawValue>;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Self::Value, A::Error> {
+        let mut found = None;
+        while let Some((key, value)) = members.next_entry::<Key<'de>, &'de RawValue>()? {
+            if key.0 == self.0 {
+                found = Some(value);
+            }
+        }
+        Ok(found)
+    }
+}
+
 /// PostgreSQL's `->`. It keeps the member's text, and takes the last of repeated keys.
 pub fn member(document: &str, key: &Value, is_jsonb: bool) -> Result<Value, Error> {
     let invalid = |_: serde_json::Error| Type::Json.invalid(document);
     let document = document.trim_ascii();
     let found = match key {
         Value::Text(key) if document.starts_with('{') => {
-            let mut members: BTreeMap<String, &RawValue> = serde_json::from_str(document).map_err(invalid)?;
-            members.remove(key).map(RawValue::get)
+            let mut parser = serde_json::Deserializer::from_str(document);
+            (&mut parser).deserialize_map(LastMember(key)).map_err(invalid)?.map(RawValue::get)
         }
         Value::Integer(index) if document.starts_with('[') => {
             let items: Vec<&RawValue> = serde_json::from_str(document).map_err(invalid)?;

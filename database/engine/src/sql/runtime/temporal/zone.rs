@@ -1,6 +1,7 @@
 //! Time zones, and the SQL functions that take one as their last argument.
 
 use super::{UNIX_EPOCH, extract, in_range, moment, shift, store, truncate, unit_name};
+use crate::sql::allowed::entries;
 use crate::sql::runtime::decimal::Decimal;
 use crate::sql::runtime::interval::Interval;
 use crate::sql::runtime::{Function, string, take};
@@ -10,7 +11,8 @@ use jiff::SignedDuration;
 use jiff::civil::DateTime;
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone, TimeZoneDatabase};
 use std::borrow::Cow;
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, LazyLock};
 
 const MAX_NAME_BYTES: usize = 64;
 /// The abbreviations that `AT TIME ZONE` accepts, by their hours east of UTC.
@@ -28,7 +30,23 @@ const ABBREVIATIONS: [(i8, &str); 9] = [
 
 /// A time zone. The default is UTC.
 #[derive(Clone, Debug, Default)]
-pub struct Zone(Option<Arc<(String, TimeZone)>>);
+pub struct Zone(Option<Arc<Rules>>);
+
+#[derive(Debug)]
+struct Rules {
+    name: String,
+    offsets: TimeZone,
+    /// Earlier offsets are those of another city.
+    first_year: i16,
+}
+
+static FIRST_YEARS: LazyLock<HashMap<&str, i16>> = LazyLock::new(|| {
+    let entry = |row: &'static str| {
+        let (name, year) = row.split_once(' ')?;
+        Some((name, year.parse().ok()?))
+    };
+    entries(include_str!("merged_zones.txt")).filter_map(entry).collect()
+});
 
 fn unsupported(name: &str) -> Error {
     let advice = "use a name such as Europe/Oslo";
@@ -76,14 +94,15 @@ impl Zone {
     /// Finds an IANA or POSIX zone. The database is bundled, so that nodes agree whatever their systems have.
     pub fn named(name: &str) -> Result<Self, Error> {
         let found = TimeZoneDatabase::bundled().get(name).ok();
-        let entry = match found.filter(|rules| !rules.is_unknown()) {
+        let (name, offsets) = match found.filter(|rules| !rules.is_unknown()) {
             Some(rules) => (rules.iana_name().unwrap_or(name).to_owned(), rules),
             None => {
                 let offset = posix_offset(name).ok_or_else(|| unsupported(name))?;
                 (name.to_ascii_uppercase(), TimeZone::fixed(offset))
             }
         };
-        Ok(Self(Some(Arc::new(entry))))
+        let first_year = FIRST_YEARS.get(name.as_str()).copied().unwrap_or(i16::MIN);
+        Ok(Self(Some(Arc::new(Rules { name, offsets, first_year }))))
     }
 
     /// The zone that is always this many seconds east of UTC.
@@ -106,7 +125,7 @@ impl Zone {
 
     /// The canonical name. It contains no space, quote or asterisk.
     pub fn name(&self) -> &str {
-        self.0.as_ref().map_or("UTC", |entry| entry.0.as_str())
+        self.0.as_ref().map_or("UTC", |rules| rules.name.as_str())
     }
 
     /// Whether it is one of the usual names for UTC.
@@ -119,46 +138,58 @@ impl Zone {
         self.is_utc() || posix_offset(self.name()).is_some()
     }
 
-    fn offset_at(&self, utc: DateTime) -> i32 {
-        self.0.as_ref().map_or(0, |entry| entry.1.to_offset(timestamp(utc)).seconds())
+    /// The offsets that apply at a time, or `None` for UTC. It fails if they belong to another city.
+    fn offsets(&self, moment: DateTime) -> Result<Option<&TimeZone>, Error> {
+        match self.0.as_deref() {
+            Some(Rules { name, first_year, .. }) if moment.year() < *first_year => Err(Error::new(
+                "0A000",
+                format!("local times before {first_year} are not supported in {name}: use UTC or an offset"),
+            )),
+            rules => Ok(rules.map(|rules| &rules.offsets)),
+        }
+    }
+
+    fn offset_at(&self, utc: DateTime) -> Result<i32, Error> {
+        Ok(self.offsets(utc)?.map_or(0, |offsets| offsets.to_offset(timestamp(utc)).seconds()))
     }
 
     /// As in PostgreSQL, a skipped or repeated local time means the later of its two possible instants.
-    fn offset_of_local(&self, local: DateTime) -> i32 {
-        let Some(entry) = &self.0 else { return 0 };
+    fn offset_of_local(&self, local: DateTime) -> Result<i32, Error> {
+        let Some(offsets) = self.offsets(local)? else { return Ok(0) };
         let civil = Offset::UTC.to_datetime(timestamp(local));
-        match entry.1.to_ambiguous_timestamp(civil).offset() {
+        Ok(match offsets.to_ambiguous_timestamp(civil).offset() {
             AmbiguousOffset::Unambiguous { offset } => offset.seconds(),
             AmbiguousOffset::Gap { before, .. } => before.seconds(),
             AmbiguousOffset::Fold { after, .. } => after.seconds(),
-        }
+        })
     }
 
     pub(super) fn local(&self, utc: DateTime) -> Result<DateTime, Error> {
-        plus_seconds(utc, self.offset_at(utc))
+        plus_seconds(utc, self.offset_at(utc)?)
     }
 
     fn utc(&self, local: DateTime) -> Result<DateTime, Error> {
-        plus_seconds(local, -self.offset_of_local(local))
+        plus_seconds(local, -self.offset_of_local(local)?)
     }
 
     /// Adds the zone's offset to a timestamp that has none. Any other text stays as it is.
-    pub fn qualify<'a>(&self, text: &'a str) -> Cow<'a, str> {
+    pub fn qualify<'a>(&self, text: &'a str) -> Result<Cow<'a, str>, Error> {
         if self.is_utc() {
-            return text.into();
+            return Ok(text.into());
         }
         let trimmed = text.trim_ascii();
         // The parser rejects a second offset.
-        match Type::Timestamptz.parse_datetime(&format!("{trimmed}+00"), false) {
-            Some(local) => format!("{trimmed}{}", offset_text(self.offset_of_local(local))).into(),
+        Ok(match Type::Timestamptz.parse_datetime(&format!("{trimmed}+00"), false) {
+            Some(local) => format!("{trimmed}{}", offset_text(self.offset_of_local(local)?)).into(),
             None => text.into(),
-        }
+        })
     }
 
     /// Prints a stored `timestamptz`. Returns `None` if the value is not one.
     pub fn format(&self, value: &Value) -> Option<String> {
         let utc = Type::Timestamptz.parse_datetime(string(value).ok()?, true)?;
-        let offset = self.offset_at(utc);
+        // Stored rows must stay readable, and the instant is right with any offset.
+        let offset = self.offset_at(utc).unwrap_or(0);
         let clock = utc.time().wrapping_add(SignedDuration::from_secs(offset.into()));
         let clock = Type::Time.format_datetime(utc.date().to_datetime(clock)) + &offset_text(offset);
         // Applications store the first and the last day as markers, so these must be readable in every zone.
@@ -216,11 +247,16 @@ pub const FUNCTIONS: &[(&str, &[i32], Function)] = &[
         Ok(store(zone(&values[1])?.utc(read(&values[0])?)?, Kind::Timestamptz))
     }),
     ("stead_zone_input", &[2], |values| match take(values) {
-        Value::Text(text) => Ok(Value::Text(zone(&values[1])?.qualify(&text).into())),
+        Value::Text(text) => Ok(Value::Text(zone(&values[1])?.qualify(&text)?.into())),
         other => Ok(other),
     }),
     ("stead_zone_text", &[2], |values| {
-        let text = zone(&values[1])?.format(&values[0]);
+        let zone = zone(&values[1])?;
+        // Unlike a result, a cast to text must have the local offset.
+        if let Ok(utc) = read(&values[0]) {
+            zone.offset_at(utc)?;
+        }
+        let text = zone.format(&values[0]);
         Ok(text.map_or_else(|| take(values), Value::Text))
     }),
     // (operator, value, interval, zone)
@@ -262,7 +298,7 @@ fn shift_in(zone: &Zone, mut utc: DateTime, by: Interval) -> Result<Value, Error
 
 fn extract_in(zone: &Zone, unit: &str, value: &Value) -> Result<Decimal, Error> {
     let utc = read(value)?;
-    let offset = i64::from(zone.offset_at(utc));
+    let offset = i64::from(zone.offset_at(utc)?);
     match unit_name(unit).as_str() {
         "timezone" => Ok(offset.into()),
         "timezone_hour" => Ok((offset / 3600).into()),
@@ -277,8 +313,8 @@ fn truncate_in(zone: &Zone, unit: &str, utc: DateTime) -> Result<Value, Error> {
     let start = read(&truncate(unit, &local)?)?;
     // Units below a day keep the offset, so a repeated hour stays distinct.
     let offset = match unit_name(unit).as_str() {
-        "hour" | "minute" | "second" | "millisecond" | "microsecond" => zone.offset_at(utc),
-        _ => zone.offset_of_local(start),
+        "hour" | "minute" | "second" | "millisecond" | "microsecond" => zone.offset_at(utc)?,
+        _ => zone.offset_of_local(start)?,
     };
     Ok(store(plus_seconds(start, -offset)?, Kind::Timestamptz))
 }

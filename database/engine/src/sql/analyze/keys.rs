@@ -1,0 +1,144 @@
+//! Unique and foreign keys on the types whose equal values have several spellings. SQLite compares the spelling.
+
+use super::typed::{Form, Typed};
+use super::{Analyzer, Place, Result, unquote, unsupported};
+use crate::quote;
+use crate::sql::{Kind, Table, TableColumn, literal};
+use sqlite3_parser::ast::{Expr, SortedColumn};
+
+/// Whether an import, another dialect or an earlier release may have stored other spellings of a type.
+fn has_spellings(kind: Kind) -> bool {
+    kind.has_date() || matches!(kind, Kind::Time | Kind::Uuid | Kind::Jsonb)
+}
+
+impl Analyzer<'_> {
+    /// Makes a converted value collide with an equal key. It takes that key's spelling, if there is one.
+    pub fn key_value(&mut self, value: Typed, table: &Table, column: &TableColumn) -> Result<Typed> {
+        let kind = column.declared.kind;
+        let applies = has_spellings(kind) || self.postgres && kind == Kind::Interval;
+        if !applies || self.place != Place::Statement || !table.is_stored() || self.catalog.is_partial() {
+            return Ok(value);
+        }
+        let Some(name) = table.key_table(column)? else {
+            return Ok(value);
+        };
+        let Some(keys) = self.catalog.table(None, &name)? else {
+            return Ok(value);
+        };
+
+        let type_name = kind.name();
+        let new = match kind {
+            Kind::Jsonb | Kind::Interval if self.postgres => {
+                self.edit(format!("stead_new_key({}, '{type_name}')", value.sql))
+            }
+            _ => value.sql.clone(),
+        };
+        let Some(stored) = self.equal_key(&value, kind, &keys)? else {
+            return Ok(if new == value.sql { value } else { value.derived(new) });
+        };
+
+        // `stead_keep` notes a spelling that is not canonical.
+        let sql = format!("coalesce(({stored}), {new})");
+        let label = literal(&table.label(column));
+        let sql = match kind {
+            Kind::Interval => sql,
+            Kind::Jsonb => format!("stead_keep({sql}, 'jsonb pg_strict', 'any', {label})"),
+            _ => format!("stead_keep({sql}, '{type_name}', '{type_name}', {label})"),
+        };
+        Ok(value.derived(self.edit(sql)).with_form(Form::Loose))
+    }
+
+    /// The query for a key that equals a value, or `None` if SQLite's own comparison finds every such key.
+    fn equal_key(&mut self, value: &Typed, kind: Kind, table: &Table) -> Result<Option<String>> {
+        let mut queries = Vec::new();
+        for column in table.columns.iter().filter(|column| column.declared.kind == kind) {
+            // Only PostgreSQL's dialect normalizes `jsonb`.
+            let may_be_canonical = (self.postgres || kind != Kind::Jsonb) && kind != Kind::Interval;
+            if table.key_table(column)?.is_some()
+                && !(may_be_canonical && self.catalog.is_canonical(table, column)?)
+            {
+                let name = quote(&column.name);
+                queries.push(format!("SELECT {name} AS stead_stored FROM {}", quote(&table.name)));
+            }
+        }
+        if queries.is_empty() {
+            return Ok(None);
+        }
+
+        let new = &value.sql;
+        let type_name = kind.name();
+        let mut test = if self.postgres || kind != Kind::Jsonb {
+            format!("stead_sort_key(stead_stored, '{type_name}') = stead_sort_key({new}, '{type_name}')")
+        } else {
+            format!("stead_stored = pg_cast({new}, 'text', 'jsonb')")
+        };
+        if kind.has_date() {
+            // An index can find the candidates: Unix times, and text that an offset moves by at most a day.
+            let day = |shift: &str| format!("date(stead_sort_key({new}, '{type_name}'), '{shift} day')");
+            let range = format!("{} AND coalesce({}, '9999') || 'z'", day("-1"), day("+1"));
+            test = format!("(stead_stored < '0001-' OR stead_stored BETWEEN {range}) AND {test}");
+        }
+        if kind.has_date() || kind == Kind::Uuid {
+            // Applications store Unix times and binary UUIDs in bulk, which a scan for each row would prevent.
+            test = format!("typeof({new}) = 'text' AND {test}");
+        }
+        // Equal intervals behave differently in arithmetic, so one cannot replace the other.
+        let result = if kind == Kind::Interval {
+            let refusal =
+                "stead_refuse('an interval key must be written like the equal key ' || stead_stored)";
+            format!("iif(stead_stored = {new}, stead_stored, {refusal})")
+        } else {
+            "stead_stored".into()
+        };
+        Ok(Some(format!("SELECT {result} FROM ({}) WHERE {test}", queries.join(" UNION ALL "))))
+    }
+
+    /// Refuses a new unique index that could not tell whether the stored values are equal.
+    pub fn check_stored_keys(&mut self, table: &Table, terms: &[SortedColumn<'_>]) -> Result<()> {
+        for term in terms {
+            if let Expr::Id(name) = &term.expr
+                && let Some(column) =
+                    table.columns.iter().find(|column| column.name.eq_ignore_ascii_case(&unquote(name.0)))
+                && has_spellings(column.declared.kind)
+                && table.is_stored()
+                && !self.catalog.is_canonical(table, column)?
+            {
+                return Err(unsupported(format!(
+                    "a unique index needs one spelling for each value of {}: convert the column with a cast to \
+                    its type, and write JSON numbers without trailing zeros",
+                    table.label(column)
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// A term of an index. In PostgreSQL's dialect, an expression has the form that comparisons use.
+    pub fn index_term(&mut self, expr: &Expr<'_>) -> Result<String> {
+        let value = self.expression(expr)?;
+        let needs_key = matches!(value.kind, Kind::Jsonb | Kind::Interval) && !value.is_column;
+        Ok(if !self.postgres || self.native_members {
+            value.sql
+        } else if needs_key {
+            self.apply("stead_key", &value).sql
+        } else if value.is_postgres_member() {
+            self.json_text(value).sql
+        } else {
+            value.sql
+        })
+    }
+
+    /// The target of an upsert. It must also match a unique index from another dialect or an earlier release.
+    pub fn conflict_target(
+        &mut self,
+        table: &Table,
+        terms: &[SortedColumn<'_>],
+        filter: Option<&Expr<'_>>,
+    ) -> Result<String> {
+        let indexes = &table.unique_indexes;
+        self.native_members = indexes.contains("->") && !indexes.contains("stead_member(");
+        let target = self.index_key(terms, filter);
+        self.native_members = false;
+        target
+    }
+}
