@@ -237,10 +237,16 @@ impl From<rusqlite::Error> for Error {
             return error;
         }
         let sqlstate = sqlstate(error, &message);
+        if sqlstate == "23514"
+            && let Some(error) = crate::sql::ranges::violation(&message)
+        {
+            return error;
+        }
         match sqlstate {
-            "0A000" => {
-                Self::new(sqlstate, "ATTACH, VACUUM INTO and pragmas that change storage are not allowed")
-            }
+            "0A000" => Self::new(
+                sqlstate,
+                "ATTACH, VACUUM INTO, pragmas that change storage, and changes to stead_redis_* tables are not allowed",
+            ),
             "54000" => Self::new(sqlstate, format!("{message}: the limit is 16 MiB")),
             _ if message == "Recursion limit" => Self::new("54001", "the statement is nested too deeply"),
             _ => Self::new(sqlstate, message),

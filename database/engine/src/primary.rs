@@ -7,6 +7,7 @@ use crate::backend::Backend;
 use crate::memtable::{Admission, Memtable};
 use crate::queue::Queue;
 use crate::reservation::Scores;
+use crate::serials::Uncommitted;
 use crate::shared_record::SharedRecord;
 use crate::snapshot::{Pages, Snapshot};
 use crate::state::Image;
@@ -100,6 +101,7 @@ pub struct Primary {
     pub writes: Arc<Queue>,
     /// Decides which transactions reserve the write lock.
     pub scores: Arc<Scores>,
+    pub serials: Arc<Mutex<Uncommitted>>,
     /// The free pages that are known to take no space.
     pub trimmed_bytes: AtomicU64,
     pub checkpoint_lock: tokio::sync::Mutex<()>,
@@ -139,6 +141,7 @@ impl Primary {
             waiters: Arc::default(),
             writes: Arc::default(),
             scores: Arc::default(),
+            serials: Arc::default(),
             trimmed_bytes: AtomicU64::new(0),
             checkpoint_lock: Default::default(),
             wake: Notify::new(),

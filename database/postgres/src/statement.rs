@@ -17,6 +17,8 @@ use stead_database::{Column, Error, Status, Value};
 /// Each round reads the tables that the last one found in views.
 const MAX_SCHEMA_ROUNDS: usize = 16;
 const MAX_TABLES_PER_ROUND: usize = 64;
+const SMALLINT_OID: u32 = 21;
+const INTEGER_OID: u32 = 23;
 const REAL_OID: u32 = 700;
 /// The OIDs with which a client leaves the type of a parameter to the server.
 const UNSPECIFIED: [u32; 2] = [0, 705];
@@ -31,7 +33,7 @@ pub struct Parameter {
 }
 
 impl Parameter {
-    /// The type to decode it with. Every integer column holds 64 bits.
+    /// The type to decode it with. An `integer` column may hold 64 bits, so the column checks the range.
     pub fn of(&self) -> Option<Type> {
         match self.resolved.kind {
             Kind::Int4 if self.declared.is_none() => Some(Type::Int8),
@@ -109,6 +111,8 @@ impl Connection {
         let kind = |index| match declared(index) {
             Some(INTERVAL_OID) => Declared::from(Kind::Interval),
             Some(REAL_OID) => Declared::REAL,
+            Some(SMALLINT_OID) => Declared::SMALLINT,
+            Some(INTEGER_OID) => Declared::INTEGER,
             oid => oid.and_then(Type::of_oid).map_or(Kind::Unknown, Kind::from).into(),
         };
         let mut kinds: Vec<Declared> = (0..used_parameters.max(oids.len())).map(kind).collect();

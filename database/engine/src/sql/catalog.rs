@@ -2,6 +2,7 @@
 
 use super::allowed::types::{Class, class};
 use super::lexer::{self, Tokens};
+use super::ranges::Width;
 use super::runtime::convert::comparable;
 use super::types::{Declared, Kind};
 use crate::{Error, Value};
@@ -53,6 +54,8 @@ pub struct TableColumn {
     /// False for generated and hidden columns, which an `INSERT` without a column list skips.
     pub insertable: bool,
     pub(super) declared: Declared,
+    /// The range of an integer column that has fewer than 64 bits.
+    pub(super) width: Option<Width>,
     /// Whether it has one of PostgreSQL's types that Stead lacks.
     pub(super) is_foreign: bool,
     /// A column of a virtual table that `*` omits.
@@ -97,6 +100,7 @@ impl Table {
             TableColumn {
                 name: text(row, 0).unwrap_or_default(),
                 declared: Declared::of_column(&type_name),
+                width: None,
                 is_foreign: class(&type_name) == Class::Foreign,
                 type_name,
                 not_null: number(row, 2) != 0,
@@ -142,23 +146,27 @@ impl Table {
         }
         let name = column.name.to_ascii_lowercase();
         let indexes = Tokens::new(&self.unique_indexes)?;
-        // A string follows the column in the arguments of a JSON function.
-        let is_indexed = (0..indexes.len()).any(|at| {
-            indexes.at(at).lowercase() == name
-                && indexes.at(at + 1).is_any(", ) asc desc")
-                && indexes.at(at + 2).kind != lexer::Kind::String
-        });
+        let is_indexed = indexes
+            .top_level(0..indexes.len())
+            .any(|at| indexes.at(at).is("on") && lists_column(&indexes, at + 2, &name));
+
         let mut is_unique = column.primary_key || is_indexed;
         let mut parent = None;
         let tokens = Tokens::new(&self.sql)?;
         let open = (0..tokens.len()).find(|&at| tokens.at(at).is("("));
         for item in open.into_iter().flat_map(|at| tokens.items(tokens.inside(at))) {
-            let find = |word: &str| item.clone().find(|&at| tokens.at(at).lowercase() == word);
-            if find(&name).is_some() {
-                is_unique |= find("unique").is_some();
+            let find = |word: &str| tokens.top_level(item.clone()).find(|&at| tokens.at(at).is(word));
+            let is_own = tokens.at(item.start).lowercase() == name;
+            let applies = |keyword: &str| {
+                find(keyword).is_some_and(|at| is_own || lists_column(&tokens, at + 1, &name))
+            };
+
+            is_unique |= applies("unique");
+            if is_own || applies("key") {
                 parent = parent.or(find("references").map(|at| tokens.at(at + 1).lowercase()));
             }
         }
+
         let found = parent.or_else(|| is_unique.then(|| self.name.clone()));
         Ok(column.key_table.get_or_init(|| found).clone())
     }
@@ -167,6 +175,16 @@ impl Table {
     pub(super) fn label(&self, column: &TableColumn) -> String {
         format!("{}.{}", self.name, column.name)
     }
+}
+
+/// Whether the key that opens at an index has a column as a whole term, and not only inside an expression.
+fn lists_column(tokens: &Tokens<'_>, open: usize, name: &str) -> bool {
+    let is_column = |term: lexer::Range| {
+        let mut parts = term.map(|at| tokens.at(at)).filter(|token| !token.is_any("( )"));
+        parts.next().is_some_and(|first| first.lowercase() == name)
+            && parts.next().is_none_or(|next| next.is_any("asc desc collate"))
+    };
+    tokens.at(open).is("(") && tokens.items(tokens.inside(open)).into_iter().any(is_column)
 }
 
 impl TableColumn {

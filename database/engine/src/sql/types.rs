@@ -15,7 +15,7 @@ pub enum Kind {
     /// A string literal, a parameter or NULL, which takes its type from the context.
     Unknown,
     Bool,
-    /// It holds 64 bits too, but its sum is an integer and a cast to it checks the range.
+    /// Its sum is an integer, and a cast to it checks the range. A column without a range holds 64 bits.
     Int4,
     Int8,
     /// With the minimum number of decimal places.
@@ -152,6 +152,8 @@ pub(super) enum Variant {
     Char,
     Name,
     Int2,
+    /// A parameter that the client declared with 32 bits. An inferred one may have 64.
+    Int4,
     /// Normalizes `jsonb`, and refuses input that PostgreSQL reads differently.
     Strict,
 }
@@ -188,6 +190,10 @@ fn has_zone(name: &str) -> bool {
 impl Declared {
     /// PostgreSQL's single-precision `real`.
     pub const REAL: Self = Self { kind: Kind::Float, size: None, variant: Variant::Real };
+    /// A parameter of type `smallint`.
+    pub const SMALLINT: Self = Self { kind: Kind::Int4, size: None, variant: Variant::Int2 };
+    /// A parameter of type `integer`.
+    pub const INTEGER: Self = Self { kind: Kind::Int4, size: None, variant: Variant::Int4 };
 
     /// Converts text to the value that a column of this type stores. An integer for a timestamp is a Unix
     /// time.

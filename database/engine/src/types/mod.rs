@@ -8,7 +8,7 @@ mod parse;
 #[allow(missing_docs)]
 pub enum Type {
     Bool,
-    /// Only casts have this type. Any integer column can hold 64 bits.
+    /// Only casts have this type. Values for an integer column are converted with 64 bits.
     Int4,
     Int8,
     Float8,

@@ -3,6 +3,7 @@
 use super::Type;
 use crate::sql::{Declared, Kind};
 use crate::{Error, Value};
+use std::num::IntErrorKind;
 
 impl Type {
     /// Converts text in PostgreSQL's format to the stored value.
@@ -10,8 +11,7 @@ impl Type {
         let trimmed = text.trim_ascii();
         let value = match self {
             Self::Text => Some(Value::Text(text.into())),
-            Self::Int4 => trimmed.parse::<i32>().ok().map(|number| Value::Integer(number.into())),
-            Self::Int8 => trimmed.parse().ok().map(Value::Integer),
+            Self::Int4 | Self::Int8 => return self.parse_integer(text).map(Value::Integer),
             Self::Float8 => trimmed.parse().ok().map(Value::real).transpose()?,
             Self::Numeric(_) => return Declared::from(Kind::Numeric(0)).parse(trimmed),
             Self::Bool => match trimmed.to_ascii_lowercase().as_str() {
@@ -32,6 +32,20 @@ impl Type {
             }
         };
         value.ok_or_else(|| self.invalid(text))
+    }
+
+    pub(crate) fn parse_integer(self, text: &str) -> Result<i64, Error> {
+        let parsed = match self {
+            Self::Int4 => text.trim_ascii().parse::<i32>().map(i64::from),
+            _ => text.trim_ascii().parse(),
+        };
+        parsed.map_err(|error| match error.kind() {
+            IntErrorKind::PosOverflow | IntErrorKind::NegOverflow => {
+                let name = Kind::from(self).name();
+                Error::new("22003", format!("value \"{text:.60}\" is out of range for type {name}"))
+            }
+            _ => self.invalid(text),
+        })
     }
 
     /// The error for input that the type cannot represent.

@@ -5,6 +5,7 @@ use super::scope::fields_of;
 use super::typed::Typed;
 use super::{Analyzer, Place, Result, clause, lowercase, show, unquote, unsupported};
 use crate::sql::lexer::{Range, Tokens};
+use crate::sql::ranges::Width;
 use crate::sql::{Declared, Edits, Kind, Table, TableColumn};
 use crate::{Value, quote};
 use sqlite3_parser::ast::{
@@ -23,6 +24,14 @@ fn serial_error() -> crate::Error {
     unsupported("serial is supported only as the whole primary key of a new table")
 }
 
+/// The width that a constraint enforces, if it is the check that an earlier translation added.
+fn checked_width(constraint: &ColumnConstraint<'_>) -> Option<Width> {
+    let ColumnConstraint::Check(test @ Expr::Between { .. }) = constraint else {
+        return None;
+    };
+    Width::of_check(&Tokens::new(&format!("({})", show(test))).ok()?, 0)
+}
+
 fn column_of(definition: &ColumnDefinition<'_>) -> TableColumn {
     let type_name = definition.col_type.as_ref().map(show).unwrap_or_default();
     let not_null = |constraint: &ColumnConstraint<'_>| {
@@ -31,6 +40,7 @@ fn column_of(definition: &ColumnDefinition<'_>) -> TableColumn {
     TableColumn {
         name: unquote(definition.col_name.0),
         declared: Declared::of_column(&type_name),
+        width: definition.constraints.first().and_then(|named| checked_width(&named.constraint)),
         // With its quotes, this is a one-byte type of PostgreSQL.
         type_name: if type_name == r#""char""# { type_name } else { unquote(&type_name) },
         not_null: definition.constraints.iter().any(|named| not_null(&named.constraint)),
@@ -80,6 +90,7 @@ impl Analyzer<'_> {
                     self.catalog.table(schema.as_deref(), &lowercase(tbl_name.0))?.unwrap_or_default();
                 if self.postgres && *unique {
                     check_key(&table, columns)?;
+                    self.check_stored_keys(&table, columns)?;
                 }
                 self.add_source(tbl_name.0, fields_of(&table), false)?;
                 (find(tokens, 0, "("), self.index_key(columns, where_clause.as_ref())?)
@@ -185,6 +196,16 @@ impl Analyzer<'_> {
         }
         let is_sqlite = flags.intersects(TabFlags::WithoutRowid | TabFlags::Strict);
         self.declare_types(&mut columns, 0, is_sqlite)?;
+        // The port's gateway has already replaced a serial type, and added its check. So this key has 64 bits
+        // without one: it is a `bigserial`, or SQLite's own syntax.
+        let has_autoincrement = tokens.iter().any(|token| token.is("autoincrement"));
+        for (column, definition) in columns.iter_mut().zip(definitions.iter()) {
+            if is_serial(column) && (self.postgres || !typed) {
+                column.width = Width::of_name(&column.type_name);
+            } else if has_autoincrement && column.primary_key {
+                column.width = column_of(definition).width;
+            }
+        }
         let table = self.enter_definition(
             name,
             columns,
@@ -238,7 +259,15 @@ impl Analyzer<'_> {
             false => definition.col_type.as_ref().map(|name| show(name).replace(" (", "(")),
         };
         let mut sql = definition.col_name.0.to_owned() + &clause("", type_name);
-        for named in definition.constraints {
+
+        // This check comes first, because SQLite would give it the name of an earlier constraint.
+        let has_check = column_of(definition).width.is_some();
+        if let Some(width) = column.width {
+            sql += &format!(" {}", width.check(definition.col_name.0));
+            self.edits += usize::from(!has_check);
+        }
+
+        for named in definition.constraints.iter().skip(has_check.into()) {
             let text = match &named.constraint {
                 key @ ColumnConstraint::PrimaryKey { auto_increment: false, .. } if is_serial(column) => {
                     show(key) + " AUTOINCREMENT"
@@ -320,6 +349,7 @@ impl Analyzer<'_> {
         let mut query = self.select(select, true)?;
         let at = find(tokens, 0, "as");
         let labels: Vec<_> = query.fields.iter().map(|field| field.postgres_name().to_owned()).collect();
+        self.check_case("columns", labels.iter().cloned())?;
         // Only SQLite accepts a query whose labels repeat.
         if self.postgres && labels.iter().collect::<std::collections::HashSet<_>>().len() == labels.len() {
             for (field, label) in query.fields.iter_mut().zip(labels) {
@@ -365,16 +395,18 @@ impl Analyzer<'_> {
                 Kind::Bytea => "blob".into(),
                 _ => declared.to_string(),
             };
-            TableColumn { name: field.name.clone(), declared, type_name, ..TableColumn::default() }
+            let width = value.width().filter(|_| self.postgres);
+            TableColumn { name: field.name.clone(), declared, width, type_name, ..TableColumn::default() }
         };
         let columns = query.fields.iter().zip(&values).map(column).collect();
         let table = Table { name: lowercase(name.name.0), columns, ..Table::default() };
         self.assign_row(&mut values, &table, &table.columns.iter().map(Some).collect::<Vec<_>>())?;
-        let definitions: Vec<_> = table
-            .columns
-            .iter()
-            .map(|column| format!("{} {}", quote(&column.name), column.type_name))
-            .collect();
+        let definition = |column: &TableColumn| {
+            let name = quote(&column.name);
+            let check = clause("", column.width.map(|width| width.check(&name)));
+            format!("{name} {}{check}", column.type_name)
+        };
+        let definitions: Vec<_> = table.columns.iter().map(definition).collect();
         let insert = format!("INSERT INTO {} {}", show(name), self.project(&query, &values));
         Ok((Some(insert), replace(tokens, at..tokens.len(), &format!("({})", definitions.join(", ")))))
     }

@@ -1,11 +1,13 @@
 //! PostgreSQL's names for columns, and its rules for finding the column that a name refers to.
 
+use super::grouping::Reference;
 use super::scope::{Field, Source, alias_text};
 use super::select::without_parentheses;
 use super::typed::Typed;
 use super::{Analyzer, Result, lowercase, show, unquote, unsupported};
 use crate::quote;
 use crate::sql::allowed::types::resolve;
+use crate::sql::case::check_distinct;
 use crate::sql::{Declared, Kind};
 use sqlite3_parser::ast::{Expr, Literal, OneSelect, ResultColumn, Select};
 
@@ -15,8 +17,13 @@ pub fn is_rowid(name: &str) -> bool {
     ["rowid", "oid", "_rowid_"].iter().any(|rowid| name.eq_ignore_ascii_case(rowid))
 }
 
+/// Whether SQLite takes two of PostgreSQL's names for one.
+pub fn differ_in_case(one: &str, other: &str) -> bool {
+    one != other && one.eq_ignore_ascii_case(other)
+}
+
 /// The operand and the type name of a cast in either syntax.
-fn as_cast<'a, 'b>(expr: &'a Expr<'b>) -> Option<(&'a Expr<'b>, String)> {
+pub fn as_cast<'a, 'b>(expr: &'a Expr<'b>) -> Option<(&'a Expr<'b>, String)> {
     match expr {
         Expr::FunctionCall { name, args: Some([value, Expr::Literal(Literal::String(to)), ..]), .. }
             if name.0 == "pg_cast" =>
@@ -58,6 +65,11 @@ impl Field {
 }
 
 impl Analyzer<'_> {
+    /// Refuses a list of names that only PostgreSQL can tell apart.
+    pub fn check_case(&self, plural: &str, names: impl IntoIterator<Item = String>) -> Result<()> {
+        if self.has_current_rules() { check_distinct(plural, names) } else { Ok(()) }
+    }
+
     /// PostgreSQL's name for a result column without an alias.
     pub fn label(&mut self, expr: &Expr<'_>) -> Result<String> {
         if let Some(name) = self.inherited_label(expr)? {
@@ -162,8 +174,8 @@ impl Analyzer<'_> {
             return Err(unsupported("LIMIT and OFFSET cannot refer to a column"));
         }
         // The choice would depend on whether the inner column was declared with quotes.
-        let mut outer = self.scopes[..depth].iter().flat_map(|scope| scope.columns(table));
-        if field.postgres_name() != name && outer.any(|(_, other)| other.postgres_name() == name) {
+        let outer = || self.scopes[..depth].iter().flat_map(|scope| scope.columns(table));
+        if field.postgres_name() != name && outer().any(|(_, other)| other.postgres_name() == name) {
             return Err(unsupported(format!(
                 "two columns named {name:.63} differ only in case; add the table's name"
             )));
@@ -182,6 +194,17 @@ impl Analyzer<'_> {
             format!("{}.{}", quote(&source.name), quote(&field.name))
         };
         let value = Typed { sql, kind: field.value.visible_kind(), ..field.value.clone() };
+        let reference = Reference {
+            depth,
+            source: self.scopes[depth]
+                .sources
+                .iter()
+                .take_while(|other| !std::ptr::eq(*other, source))
+                .count(),
+            field: source.fields.iter().take_while(|other| !std::ptr::eq(*other, field)).count(),
+            is_merged: table.is_none() && !field.value.sql.is_empty(),
+        };
+        self.note_reference(reference);
         self.edits += usize::from(!value.sql.is_empty());
         Ok(Some(value))
     }

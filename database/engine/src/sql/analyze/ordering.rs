@@ -10,7 +10,7 @@ use crate::sql::syntax::OFFSET_FIRST;
 use sqlite3_parser::ast::{Expr, Limit, Literal, OneSelect, ResultColumn, SortOrder, SortedColumn};
 
 /// The result column that a term names by its position or, if `by_name` is set, by its name.
-fn referenced(expr: &Expr<'_>, fields: &[Field], by_name: bool) -> Option<usize> {
+pub fn referenced(expr: &Expr<'_>, fields: &[Field], by_name: bool) -> Option<usize> {
     match without_parentheses(expr) {
         Expr::Literal(Literal::Numeric(text)) => {
             text.parse::<usize>().ok()?.checked_sub(1).filter(|at| *at < fields.len())
@@ -25,17 +25,23 @@ fn referenced(expr: &Expr<'_>, fields: &[Field], by_name: bool) -> Option<usize>
 
 impl Analyzer<'_> {
     /// The result column that a term names in PostgreSQL, where every result column has a name.
-    fn labelled(&self, expr: &Expr<'_>, fields: &[Field], is_order: bool) -> Option<usize> {
+    pub fn labelled(&self, expr: &Expr<'_>, fields: &[Field], is_order: bool) -> Option<usize> {
         let name = match without_parentheses(expr) {
             Expr::Id(name) if self.is_checked() => unquote(name.0),
             _ => return None,
         };
+        // A stored column matches in any case, but only if no result column has the exact name.
+        let exact = fields.iter().position(|field| field.postgres_name() == name);
         // GROUP BY prefers the query's input columns.
-        let is_input = || self.resolve(None, &name).is_some_and(|(depth, ..)| depth + 1 == self.scopes.len());
+        let is_input = || {
+            self.resolve(None, &name).is_some_and(|(depth, _, field)| {
+                depth + 1 == self.scopes.len() && (exact.is_none() || field.postgres_name() == name)
+            })
+        };
         if fields.iter().any(|field| field.opaque) || !is_order && is_input() {
             return None;
         }
-        fields.iter().position(|field| field.is_named(&name))
+        exact.or_else(|| fields.iter().position(|field| field.is_named(&name)))
     }
 
     /// A term of `ORDER BY` or `GROUP BY`. A reference to a result column stays, unless the column needs a

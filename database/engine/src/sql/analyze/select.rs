@@ -1,5 +1,6 @@
 //! Queries: result columns and compound operators.
 
+use super::grouping::{Groups, Reference};
 use super::scope::{Access, Field, Scope, alias_text};
 use super::typed::{Typed, list};
 use super::{Analyzer, Result, clause, lowercase, show, unquote, unsupported};
@@ -94,6 +95,7 @@ impl Analyzer<'_> {
         let compounds = select.body.compounds.as_deref().unwrap_or_default();
         if compounds.is_empty() {
             let (order, core) = (self.order_by(select.order_by, &cores[0].items.fields)?, cores.remove(0));
+            self.check_groups()?;
             let limit = self.query_limit(select, &core.items.fields)?;
             let sql = format!("{with}{}{order}{limit}", self.print_core(&core));
             return Ok(Query {
@@ -109,9 +111,11 @@ impl Analyzer<'_> {
         if self.postgres && intersects.any(|is| !is) && intersects.any(|is| is) {
             return Err(unsupported("put an INTERSECT that follows UNION or EXCEPT into a subquery"));
         }
+        self.check_groups()?;
         self.scopes.pop();
         for compound in compounds {
             cores.push(self.core(&compound.select, false)?);
+            self.check_groups()?;
             self.scopes.pop();
         }
         let anchor = cores[0].items.fields.clone();
@@ -161,11 +165,13 @@ impl Analyzer<'_> {
         }
         let column = |index: usize| {
             let mut values: Vec<_> = rows.iter_mut().map(|row| std::mem::take(&mut row[index])).collect();
+            let lost_scale = values.iter().any(|value| value.lost_scale);
             if is_distinct && !self.postgres {
                 self.each(&mut values, |this, value| Ok(this.settle(value)))?;
             }
             let mut unified = self.unify(&mut values)?;
             unified.not_null = values.iter().all(|value| value.not_null);
+            unified.lost_scale = lost_scale;
             let has_padding = unified.has_scale() || unified.is_char();
             if is_distinct && (has_padding || matches!(unified.kind, Kind::Jsonb | Kind::Interval)) {
                 self.each(&mut values, Self::distinct)?;
@@ -179,7 +185,8 @@ impl Analyzer<'_> {
     /// Leaves the scope of the core on the stack, for `ORDER BY`.
     fn core(&mut self, core: &OneSelect<'_>, named: bool) -> Result<Core> {
         let texts = std::mem::take(&mut self.item_texts);
-        self.scopes.push(Scope::default());
+        let start = self.grouping.mark();
+        self.scopes.push(Scope { groups: Groups { start, ..Groups::default() }, ..Scope::default() });
         let OneSelect::Select { distinctness, columns, from, where_clause, group_by, having, window_clause } =
             core
         else {
@@ -191,15 +198,26 @@ impl Analyzer<'_> {
         };
         self.scope().alias_names = columns.iter().filter_map(alias_name).collect();
         let mut tail = clause("FROM ", from.as_ref().map(|from| self.from(from)).transpose()?);
+        self.accept_references(start);
+
+        self.scope().groups.has_group_by = group_by.is_some();
+        self.scope().groups.is_aggregated = having.is_some();
         let mut items = self.items(columns, &texts, named)?;
         let is_distinct = *distinctness == Some(Distinctness::Distinct);
         for field in items.fields.iter_mut().filter(|_| is_distinct) {
             field.value = self.distinct(std::mem::take(&mut field.value))?;
         }
+
+        let after_items = self.grouping.mark();
         tail += &self.filter("WHERE ", *where_clause)?;
         tail += &self.group_by("GROUP BY ", *group_by, &items.fields)?;
+        self.note_keys(group_by.unwrap_or_default(), &items.fields)?;
+        self.accept_references(after_items);
+
         tail += &self.filter("HAVING ", *having)?;
-        for (index, definition) in window_clause.unwrap_or_default().iter().enumerate() {
+        let windows = window_clause.unwrap_or_default();
+        self.check_case("windows", windows.iter().map(|window| unquote(window.name.0)))?;
+        for (index, definition) in windows.iter().enumerate() {
             let keyword = if index == 0 { " WINDOW" } else { "," };
             tail += &format!("{keyword} {} AS {}", definition.name.0, self.window(&definition.window)?);
         }
@@ -269,6 +287,7 @@ impl Analyzer<'_> {
             };
             let edits = self.edits;
             let value = self.operand(expr)?;
+            let shape = self.grouping.last_shape();
             let value = self.json_text(value);
             let reference = match without_parentheses(expr) {
                 Expr::Id(name) if value.constant.is_none() => Some((None, name.0)),
@@ -299,7 +318,7 @@ impl Analyzer<'_> {
             let has_alias = alias.is_some() || named && !keeps_name;
             parts.push(value.sql.clone() + &clause("AS ", has_alias.then(|| quote(&name))));
             let is_cast = matches!(expr, Expr::FunctionCall { name, .. } if name.0 == "pg_cast");
-            let field = Field { name, value, label, is_cast, ..Field::default() };
+            let field = Field { name, value, label, is_cast, shape, ..Field::default() };
             if alias.is_some() {
                 let value = Typed { constant: None, parameter: None, ..field.value.derived(String::new()) };
                 aliases.push(Field { value, name: field.name.clone(), ..Field::default() });
@@ -316,7 +335,7 @@ impl Analyzer<'_> {
         let is_checked = self.is_checked();
         let is_qualified = matches!(column, ResultColumn::TableStar(_));
         let scope = self.scope();
-        let chosen = match column {
+        let chosen: Vec<_> = match column {
             ResultColumn::TableStar(name) => {
                 let source = scope.sources.iter().position(|source| source.name == lowercase(name.0));
                 if is_checked && source.is_some_and(|source| scope.sources[source].qualified) {
@@ -337,7 +356,14 @@ impl Analyzer<'_> {
             }
             Ok(field)
         };
-        let mut fields = chosen.into_iter().map(field).collect::<Result<Vec<_>>>()?;
+        let mut fields = chosen.iter().copied().map(field).collect::<Result<Vec<_>>>()?;
+
+        let depth = self.scopes.len() - 1;
+        for (selected, (source, field)) in fields.iter_mut().zip(chosen).filter(|pair| !pair.0.hidden) {
+            let is_merged =
+                !is_qualified && !self.scopes[depth].sources[source].fields[field].value.sql.is_empty();
+            selected.shape = self.note_reference(Reference { depth, source, field, is_merged });
+        }
         fields.retain(|field| !field.hidden);
         self.spend(super::NODE_COST * fields.len()).map(|()| fields)
     }

@@ -1,9 +1,11 @@
 //! Functions in `FROM`. SQLite and PostgreSQL share `generate_series` and `json_each`, with other meanings.
 
+use super::numbers::common_width;
 use super::scope::{Access, Field, fields_of, opaque};
 use super::typed::{Typed, list};
 use super::{Analyzer, Result, lowercase, show, unquote, unsupported};
 use crate::sql::Kind;
+use crate::sql::ranges::Width;
 use crate::{Error, Value};
 use sqlite3_parser::ast::{Expr, QualifiedName};
 
@@ -54,8 +56,10 @@ impl Analyzer<'_> {
         values.iter().for_each(|value| self.infer(value, Kind::Int8));
         let is_bigint = self.is_checked() && values.iter().any(|value| value.kind == Kind::Int8);
         let kind = if is_bigint { Kind::Int8 } else { Kind::Int4 };
+        let width = common_width(&*values).map(|_| Width::Int4);
         for field in fields {
-            field.value = Typed { not_null: true, ..Typed::new(String::new(), kind, is_bigint) };
+            field.value =
+                Typed { not_null: true, ..Typed::new(String::new(), kind, is_bigint) }.with_width(width);
         }
         if !self.is_checked() {
             return Ok(());

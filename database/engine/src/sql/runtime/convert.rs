@@ -39,7 +39,7 @@ pub fn convert(value: Value, from: Kind, to: Declared, purpose: Purpose) -> Resu
         (Kind::Text, value) => limit(value_text(value, from)?, to, purpose),
         (Kind::Int4 | Kind::Int8, value) => match integer(&value, from)? {
             number if to.kind == Kind::Int4 && purpose == Purpose::Cast && i32::try_from(number).is_err() => {
-                Err(Type::Int4.invalid(&number.to_string()))
+                Err(out_of_range("integer"))
             }
             number => Ok(Value::Integer(number)),
         },
@@ -102,7 +102,7 @@ fn integer(value: &Value, from: Kind) -> Result<i64, Error> {
             Some(number.round_ties_even()).filter(|number| range.contains(number)).map(|number| number as i64)
         }
         Value::Text(text) if !from.is_numeric() && from != Kind::Jsonb => {
-            Some(text.trim_ascii().parse().map_err(|_| Type::Int8.invalid(text))?)
+            Some(Type::Int8.parse_integer(text)?)
         }
         Value::Blob(_) if !from.is_numeric() => return Err(invalid(value, Kind::Int8)),
         _ => Decimal::of(value)?.to_integer(),

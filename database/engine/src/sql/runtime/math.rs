@@ -3,6 +3,7 @@
 use super::decimal::{Decimal, Rounding};
 use super::interval::Interval;
 use super::{arguments, division_by_zero, failure, kind, out_of_range, refusal};
+use crate::sql::ranges::Width;
 use crate::sql::types::Kind;
 use crate::{Error, Type, Value};
 use rusqlite::functions::{Aggregate, Context, WindowAggregate};
@@ -138,14 +139,15 @@ pub fn decimal(name: &str, left: &Value, right: &Value, scales: [u8; 2]) -> Resu
 
 /// Shifts an integer that has `bits` bits in PostgreSQL. It refuses a result that depends on that width.
 pub fn shift(operator: &str, number: i64, count: i64, bits: i64) -> Result<i64, Error> {
-    let is_narrow = bits == 32 && i32::try_from(number).is_ok();
-    let width = if is_narrow { 32 } else { 64 };
+    // A column without a range may hold a wider number.
+    let narrow = Width::ALL.into_iter().find(|width| *width as i64 == bits && width.holds(number));
+    let width = narrow.map_or(64, |width| width as i64);
     let overflow = || refusal(&format!("a shift beyond the {width} bits of its operand"));
     if !(0..width).contains(&count) {
         return Err(overflow());
     }
     let result = if operator == "<<" { number << count } else { number >> count };
-    if is_narrow && i32::try_from(result).is_err() {
+    if narrow.is_some_and(|width| !width.holds(result)) {
         return Err(overflow());
     }
     Ok(result)

@@ -7,6 +7,7 @@ use super::convert::{self, Purpose};
 use super::decimal::Decimal;
 use super::interval::Interval;
 use super::{Function, PURE, failure, foreign, integer, jsonb, math, out_of_range, string, take};
+use crate::sql::ranges::Width;
 use crate::sql::types::{Declared, Kind, Variant};
 use crate::{Error, MAX_VALUE_BYTES, Value};
 use rusqlite::Connection;
@@ -46,6 +47,23 @@ pub fn register(connection: &Connection) -> rusqlite::Result<()> {
     for (name, count, function) in FUNCTIONS {
         super::strict(connection, (name, count), function)?;
     }
+    for width in Width::ALL {
+        // Scans call these for every row, so they copy no arguments.
+        connection.create_scalar_function(width.function(), 1, PURE, move |call| {
+            match Value::from(call.get_raw(0)) {
+                Value::Integer(number) if !width.holds(number) => Err(failure(out_of_range(width.name()))),
+                // SQLite's own arithmetic overflows to a float.
+                Value::Real(number) if !width.holds(number as i64) => {
+                    Err(failure(out_of_range(width.name())))
+                }
+                value => Ok(value),
+            }
+        })?;
+    }
+    super::strict(connection, ("stead_null_key", 1), |values| {
+        let column = string(&values[0])?;
+        Err(Error::new("23502", format!("column {column} cannot be NULL; write DEFAULT to generate an id")))
+    })?;
     connection.create_collation("stead_unscaled", jsonb::compare_unscaled)?;
     connection.create_window_function("stead_real_sum", 1, PURE, Sum)
 }

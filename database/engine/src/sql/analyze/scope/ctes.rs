@@ -22,12 +22,16 @@ impl Analyzer<'_> {
             used: false,
             is_pending: false,
         }));
+        for columns in with.ctes.iter().filter_map(|cte| cte.columns) {
+            self.check_case("columns", columns.iter().map(|column| unquote(column.col_name.0)))?;
+        }
         let same = |(old, new): (&Field, &Field)| {
             let key = |value: &Typed| {
                 (value.declared, value.is_wide(), value.has_scale(), matches!(value.form, Form::Loose))
             };
             old.value.kind.same(new.value.kind)
                 && key(&old.value) == key(&new.value)
+                && old.value.width() == new.value.width()
                 && old.opaque == new.opaque
         };
         let is_sequential = self.is_checked() && !with.recursive;
