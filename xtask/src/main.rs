@@ -133,7 +133,7 @@ Benchmarks (complete runs update docs/internals/benchmarks.md):
       Quality, latency and memory of document search, against SQLite's FTS5
   bench nbd [--rounds N] [--smoke]
       Volumes against nbdkit and Ceph RBD, and snapshot time
-  bench database [--part sql|cluster|redis|series|failover|memory|log]...
+  bench database [--part sql|cluster|redis|ranks|series|failover|memory|log]...
                  [--rounds N] [--gib N] [--updates N] [--smoke]
       Databases against PostgreSQL and Valkey; failover, memory and log growth
   bench overwrites [--minutes N] [--smoke]

@@ -160,6 +160,8 @@ fn ranks_follow_any_changes() {
 fn queries_and_changes_take_logarithmic_work() {
     for has_scores in [true, false] {
         let mut model = Model::new(1, has_scores);
+        model.commit(Vec::new());
+
         while model.members.len() < 6000 {
             let changes = Vec::from_iter(model.insert());
             model.steps.store(0, Ordering::Relaxed);

@@ -2,6 +2,7 @@
 
 mod limits;
 mod peers;
+mod ranks;
 mod sql;
 mod throughput;
 
@@ -19,10 +20,11 @@ use std::path::{Path, PathBuf};
 
 type Part = fn(&Bench, &mut Section) -> Outcome;
 
-const PARTS: [(&str, Part); 7] = [
+const PARTS: [(&str, Part); 8] = [
     ("sql", throughput::single_node),
     ("cluster", throughput::three_nodes),
     ("redis", throughput::redis),
+    ("ranks", ranks::redis),
     ("series", throughput::series),
     ("failover", limits::failover),
     ("memory", limits::memory),

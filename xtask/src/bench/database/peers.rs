@@ -135,8 +135,7 @@ impl Redis {
         ]);
         command.args(["--user", &self.login[0], "-a", &self.login[1]]).args(options.split(' '));
         let report = process::output(&mut command)?;
-        let rate =
-            report.lines().last().and_then(|line| line.split(',').nth(1)?.trim_matches('"').parse().ok());
+        let rate = report.lines().last().and_then(|line| line.split("\",\"").nth(1)?.parse().ok());
         rate.ok_or_else(|| format!("valkey-benchmark printed no rate:\n{report}").into())
     }
 }
