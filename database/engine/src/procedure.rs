@@ -4,7 +4,7 @@ use crate::backend::{Backend, Options, Reply};
 use crate::cursors::Cursors;
 use crate::engine::Control;
 use crate::memtable::Entry;
-use crate::sql::{Kind, Translator};
+use crate::sql::{Dialect, Guard, Kind, Translation, Translator};
 use crate::statement::Rows;
 use crate::view::View;
 use crate::{Error, Value, rpc};
@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use rusqlite::{CachedStatement, Connection};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use stead_event::Timestamp;
 use stead_module::Host;
@@ -108,6 +108,8 @@ pub struct Context<'a> {
     pub(crate) translator: &'a RefCell<Translator>,
     pub(crate) view: &'a Mutex<View>,
     pub(crate) now: Timestamp,
+    /// Whether Stead, and not the user, has set `PRAGMA recursive_triggers`.
+    pub(crate) forced_recursion: Cell<bool>,
 }
 
 impl std::ops::Deref for Context<'_> {
@@ -149,7 +151,13 @@ impl Context<'_> {
     /// Prepares a statement on a user's tables, so that it computes and converts by their declared types.
     pub fn prepare_typed(&self, sql: &str) -> Result<CachedStatement<'_>, Error> {
         let translation = self.translator.borrow_mut().translate(self, sql, sql)?;
-        Ok(self.connection.prepare_cached(translation.sql.as_deref().unwrap_or(sql))?)
+        self.prepare_translated(&translation, sql)
+    }
+
+    fn prepare_translated(&self, translation: &Translation, sql: &str) -> Result<CachedStatement<'_>, Error> {
+        let sql = translation.sql.as_deref().unwrap_or(sql);
+        self.keep_up(translation, sql)?;
+        Ok(self.connection.prepare_cached(sql)?)
     }
 
     /// Prepares a generated statement that does its own typed comparisons. Only the values that it stores and
@@ -161,7 +169,7 @@ impl Context<'_> {
             "SELECT" => self.translator.borrow_mut().with_views(self, sql)?,
             _ => None,
         };
-        Ok(self.connection.prepare_cached(translated.as_deref().unwrap_or(sql))?)
+        self.prepare_translated(&Translation::default(), translated.as_deref().unwrap_or(sql))
     }
 
     /// Runs one statement of a user, and returns up to 16 MiB of rows. It cannot end the transaction.
@@ -173,7 +181,10 @@ impl Context<'_> {
                 format!("{keyword} is not allowed here: the request is one transaction"),
             ));
         }
-        crate::statement::query(self, sql, parameters)
+
+        let result = crate::statement::query(self, sql, parameters);
+        self.restore_recursion()?;
+        result
     }
 
     /// Starts the request's time limit again, for the next of its statements.
@@ -199,6 +210,19 @@ impl Context<'_> {
     /// committed schema of that version, and have no temporary tables.
     pub fn prepare_shared(&self, schema_version: i64, sql: &str) -> Result<CachedStatement<'_>, Error> {
         let translation = self.translator.borrow_mut().translate_shared(self, schema_version, sql)?;
-        Ok(self.prepare_cached(translation.sql.as_deref().unwrap_or(sql))?)
+        self.prepare_translated(&translation, sql)
+    }
+
+    /// Like [`Self::prepare_shared`], for a statement that runs once for each row of a request. The flag
+    /// tells whether its result has an additional last column for [`ChangedRows`](crate::sql::ChangedRows).
+    pub fn prepare_repeated(
+        &self,
+        schema_version: i64,
+        sql: &str,
+    ) -> Result<(CachedStatement<'_>, bool), Error> {
+        let sql = format!("{}{sql}", Dialect::REPEATED);
+        let translation = self.translator.borrow_mut().translate_shared(self, schema_version, &sql)?;
+        let statement = self.prepare_translated(&translation, &sql)?;
+        Ok((statement, matches!(translation.guard, Some(Guard::DistinctRows))))
     }
 }

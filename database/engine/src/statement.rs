@@ -3,11 +3,11 @@
 
 use crate::cursors::Chunk;
 use crate::sql::schema::{self, Removal};
-use crate::sql::{Declared, Guard, INFERRED, Kind, Translation};
+use crate::sql::{ChangedRows, Declared, Guard, INFERRED, Kind, Translation};
 use crate::vfs::File;
 use crate::{Context, Error, MAX_VALUE_BYTES, Procedure, Value, keyword, rpc, split};
 use serde::{Deserialize, Serialize};
-use std::collections::{HashSet, VecDeque};
+use std::collections::VecDeque;
 
 const CHUNK_BYTES: usize = 1 << 20;
 const MAX_ROW_BYTES: usize = MAX_VALUE_BYTES + (1 << 20);
@@ -82,9 +82,9 @@ fn columns(statement: &rusqlite::Statement<'_>, keyword: &str, translation: &Tra
     if matches!(translation.guard, Some(Guard::DistinctRows)) {
         columns.pop();
     }
-    if translation.postgres && translation.columns.len() == columns.len() {
+    if (translation.postgres || translation.digits) && translation.columns.len() == columns.len() {
         for (column, output) in columns.iter_mut().zip(translation.columns.iter().flatten()) {
-            if let Some(label) = &output.label {
+            if let Some(label) = output.label.as_ref().filter(|_| translation.postgres) {
                 column.name.clone_from(label);
             }
             if output.kind != Kind::Any && !(output.is_column && column.declared_type.is_some()) {
@@ -128,6 +128,7 @@ fn run(
         if let Some(setup) = &translation.setup {
             db.execute_batch(setup)?;
         }
+        db.keep_up(&translation, translation.sql.as_deref().unwrap_or(sql))?;
         step(db, (sql, &keyword, &translation), values, limit, emit)
     };
     let result = if let Some(removal) = removal(sql, &keyword, &translation)? {
@@ -151,7 +152,7 @@ fn in_dialect(error: Error, translation: &Translation) -> Error {
 /// A `DROP` or `TRUNCATE` with PostgreSQL's rules, which SQLite cannot prepare.
 fn removal(sql: &str, keyword: &str, translation: &Translation) -> Result<Option<Removal>, Error> {
     match keyword {
-        "DROP" | "TRUNCATE" if translation.postgres => Removal::parse(sql),
+        "DROP" | "TRUNCATE" => Removal::parse(sql, translation.postgres),
         _ => Ok(None),
     }
 }
@@ -228,14 +229,12 @@ fn step(
     }
     let (mut result, mut kinds, mut bytes) = (Rows::default(), Vec::new(), 0);
     let mut rows = statement.raw_query();
-    let mut upserted = matches!(translation.guard, Some(Guard::DistinctRows)).then(HashSet::<i64>::new);
+    let mut upserted = matches!(translation.guard, Some(Guard::DistinctRows)).then(ChangedRows::default);
     while let Some(row) = rows.next()? {
         let mut width = row.as_ref().column_count();
-        if let Some(rowids) = &mut upserted {
+        if let Some(changed) = &mut upserted {
+            changed.add(row)?;
             width -= 1;
-            if !rowids.insert(row.get(width)?) {
-                return Err(Error::new("21000", "ON CONFLICT DO UPDATE cannot change a row twice"));
-            }
             if width == 0 {
                 continue;
             }
@@ -280,6 +279,8 @@ fn step(
     if keyword == "SELECT" {
         let sql = translation.sql.as_deref().unwrap_or(sql);
         translation.inline.observe(db, sql);
+    } else if keyword == "ROLLBACK" {
+        crate::serials::note_rollback(db);
     } else if keyword == "REINDEX" {
         db.translator.borrow().rescan();
     } else if !reusable {

@@ -7,6 +7,8 @@ use crate::catalog::Catalog;
 use crate::json::Kind;
 use serde::{Deserialize, Serialize};
 use stead_database::rusqlite::Row;
+use stead_database::sql::ChangedRows;
+use stead_database::sql::json_digits;
 use stead_database::{Context, Error, Procedure, Value};
 
 const MAX_RESPONSE_ROWS: u64 = 100_000;
@@ -155,7 +157,7 @@ struct Executor<'a, 'db> {
 impl Executor<'_, '_> {
     fn step(&mut self, step: &Step) -> Result<Outcome> {
         if let Some(check) = &step.check {
-            each_row(self.db, self.schema_version, check, &[], |row| {
+            each_row(self.db, self.schema_version, check, &[], None, |row| {
                 Err(Error::new(&row.get::<_, String>(0)?, row.get::<_, String>(1)?))
             })?;
         }
@@ -172,7 +174,7 @@ impl Executor<'_, '_> {
         }
         let mut summary = None;
         if let Some(sql) = &step.summary {
-            each_row(self.db, self.schema_version, sql, &[], |row| {
+            each_row(self.db, self.schema_version, sql, &[], None, |row| {
                 summary = row.get(0)?;
                 Ok(())
             })?;
@@ -187,8 +189,12 @@ impl Executor<'_, '_> {
         if node.shape == Shape::List {
             self.json.push('[');
         }
+
+        // The rows of an upsert run one by one, but count as one statement.
+        let runs: usize = node.statements.iter().map(|sql| sql.bindings.len()).sum();
+        let mut changed = (runs > 1).then(ChangedRows::default);
         for sql in &node.statements {
-            rows += each_row(self.db, self.schema_version, sql, key, |row| {
+            rows += each_row(self.db, self.schema_version, sql, key, changed.as_mut(), |row| {
                 written += 1;
                 match node.shape {
                     Shape::List if written > 1 => self.json.push(','),
@@ -251,15 +257,19 @@ fn each_row(
     schema_version: i64,
     sql: &Sql,
     key: &[Value],
+    changed: Option<&mut ChangedRows>,
     mut visit: impl FnMut(&Row) -> Result<()>,
 ) -> Result<i64> {
-    let mut statement = match sql.is_typed {
+    let (mut statement, is_upsert) = match sql.is_typed {
+        true if changed.is_some() => db.prepare_repeated(schema_version, &sql.text)?,
         // Each request has a new session, whose own cache is empty.
-        true => db.prepare_shared(schema_version, &sql.text)?,
-        false => db.prepare_generated(&sql.text)?,
+        true => (db.prepare_shared(schema_version, &json_digits::bind(&sql.text, &[]).0)?, false),
+        false => (db.prepare_generated(&sql.text)?, false),
     };
+    let mut changed = changed.filter(|_| is_upsert);
+    let returns_rows = statement.column_count() > usize::from(is_upsert);
+
     let mut count = 0;
-    let returns_rows = statement.column_count() > 0;
     for parameters in &sql.bindings {
         db.check()?;
         for (index, value) in key.iter().chain(parameters).enumerate() {
@@ -267,8 +277,13 @@ fn each_row(
         }
         let mut rows = statement.raw_query();
         while let Some(row) = rows.next()? {
-            count += 1;
-            visit(row)?;
+            if let Some(changed) = &mut changed {
+                changed.add(row)?;
+            }
+            if returns_rows {
+                count += 1;
+                visit(row)?;
+            }
         }
         if !returns_rows {
             count += db.changes().cast_signed();

@@ -401,7 +401,7 @@ def test_unusual_names(node):
         node,
         """create table "Query" ("a b" text, "a-b" text, "2""x" int, "__é" text, primary key ("a b", "a-b"));
         create table child (a, b, foreign key (A, B) references QUERY); create table child_count (id);
-        create table gone (a); create view broken as select a from gone; drop table gone;
+        create view broken as select a from gone;
         insert into "Query" values ('x', 'y', 1, 'z'); insert into child values ('x', 'y')""",
     )
     assert api.get(r'Query?select=a b,"2\"x",child(a)&a-b=eq.y') == [
@@ -424,8 +424,8 @@ def test_the_system_database(node):
 
 
 def test_graphql_queries(api):
-    query = """query ($year: Int = 1845, $name: String, $skip: Boolean = true) {
-        authors(where: {name: {eq: $name}, books: {year: {gt: $year}}}, order_by: {name: desc}) {
+    query = """query ($year: Int = 1845, $name: String = "Cy", $skip: Boolean = true) {
+        authors(where: {name: {neq: $name}, books: {year: {gt: $year}}}, order_by: {name: desc}) {
             name id @skip(if: $skip) ...Books books(limit: 1) {tags {label}} books_count profiles {city} mentor {__typename}
         }
         first: books_by_pk(id: 1) {in_print details cover} none: books_by_pk(id: 9) {id}
@@ -446,12 +446,12 @@ def test_graphql_queries(api):
 
 
 def test_graphql_mutations_are_one_transaction(api):
-    mutation = """mutation ($author: Int!, $year: Int) {
+    mutation = """mutation ($author: Int!) {
         insert_authors(objects: [{id: 4, name: "Di"}]) {id}
         insert_authors(objects: [{id: 4, name: "Di"}]) {name}
         upsert_tags(objects: {id: 1, label: "physics"}) {label}
         delete_profiles(where: {city: {eq: "London"}}) {author {name}}
-        update_books(where: {id: {eq: 3}}, set: {author_id: $author, year: $year, price: null}) {year price author {name}}
+        update_books(where: {id: {eq: 3}}, set: {author_id: $author, price: null}) {year price author {name}}
     }"""
     assert "FOREIGN KEY" in api.graphql_error(mutation, author=99)
     assert api.sql(
@@ -468,9 +468,66 @@ def test_graphql_mutations_are_one_transaction(api):
         delete
     ) and "is_null" in api.graphql_error(delete, id=None)
     assert "requires a filter" in api.graphql_error(
-        "mutation {delete_reviews(where: {_and: [{id: {}}]}) {id}}"
+        "mutation {delete_reviews(where: {_not: {_or: []}}) {id}}"
     )
     assert len(api.get("reviews")) == 1
+
+
+def test_graphql_never_drops_a_condition(api):
+    api("PUT", "books/changes")
+    for operation, selection in [
+        ("query", "books(where: {id: {eq: $n}}) {id}"),
+        ("query", "books_count(where: {_or: [{id: {in: [1, $n]}}]})"),
+        ("query", "books(limit: $n) {id}"),
+        ("query", "authors {... on authors {books(where: {tags: {id: {eq: $n}}}) {id}}}"),
+        ("mutation", "delete_profiles(where: {city: {neq: \"\"}}) {author {books(offset: $n) {id}}}"),
+        ("mutation", "update_books(where: {id: {eq: 1}}, set: {year: $n, price: 1}) {id}"),
+        ("subscription", "books_feed(after: $n) {position}"),
+    ]:
+        assert "$n has no value" in api.graphql_error(f"{operation} ($n: Int) {{{selection}}}"), selection
+
+    query = "query ($where: booksFilter) {books_count(where: $where)}"
+    for where in [None, {"id": None}, {"id": {}}, {"id": {"eq": None}}, {"_or": [{}]}, {"_and": None}, {"tags": None}]:
+        assert api.graphql_error(query, where=where)
+    for where, count in [({}, 4), ({"_and": []}, 4), ({"_or": []}, 0)]:
+        assert api.graphql(query, where=where) == {"books_count": count}
+    assert "twice" in api.graphql_error("{books(where: {year: {gt: 1845}, year: {lt: 1900}}) {id}}")
+
+    unused = "query ($n: Int, $all: Int = null) {a: books(limit: $n) @skip(if: true) {id} books(limit: $all) {id}}"
+    assert len(api.graphql(unused)["books"]) == 4
+
+
+def test_numbers_keep_their_digits(node):
+    api = create(
+        node,
+        """create table t (id integer primary key, n numeric, j json, s text, a);
+        create view thirds as select n / 3 as third from t where id = 0; insert into t (id, n) values (0, 10)""",
+    )
+    long = "12345678901234567.89"
+
+    def text(*request):
+        with api.open(*request, Prefer="return=representation") as response:
+            return response.read().decode()
+
+    def inserts(column, value):
+        """The responses to REST, a GraphQL literal and a GraphQL variable."""
+        mutation = "mutation ($row: tInput!) {insert_t(objects: [$row]) {" + column + "}}"
+        return [
+            text("POST", f"t?select={column}", f'{{"{column}":{value}}}'.encode()),
+            text("POST", "graphql", {"query": f"mutation {{insert_t(objects: {{{column}: {value}}}) {{{column}}}}}"}),
+            text("POST", "graphql", f'{{"query": "{mutation}", "variables": {{"row": {{"{column}": {value}}}}}}}'.encode()),
+        ]
+
+    for column in ["n", "j", "a"]:
+        assert all("22003" in reply for reply in inserts(column, long)), column
+    assert all(f'"j":[{long},1.10]' in reply for reply in inserts("j", f"[{long},1.10]"))
+    assert all(f'"s":"{long}"' in reply for reply in inserts("s", long))
+    assert all('"n":9007199254740993}' in reply for reply in inserts("n", "9007199254740993.0"))
+    assert api.graphql(f"{{t_count(where: {{j: {{eq: [{long}, 1.1]}}}})}}") == {"t_count": 3}
+    assert api.graphql("{t_count(where: {j: {eq: [12345678901234568, 1.1]}})}") == {"t_count": 0}
+    assert api.get(f"t?a=eq.{long}") == []
+    assert api.error("GET", f"t?a=gt.{long}") == (400, "22003")
+    assert "3.3333333333333333}" in text("GET", "thirds")
 
 
 def test_graphql_limits(api):
@@ -513,7 +570,7 @@ def test_change_feed_pages(api):
         api("PUT", f"{table}/changes").status for table in ["tags", "tags", "authors"]
     ] == [204] * 3
     start = api.get("tags/changes")["position"]
-    assert api.get("tags/changes?after=0") == {"position": start, "changes": []}
+    assert api.get("tags/changes?after=0") == {"position": start, "truncated": False, "changes": []}
     api.sql(
         "insert into tags values (7, 'a'); update tags set id = 8 where id = 7; alter table tags add color"
     )
@@ -533,6 +590,8 @@ def test_change_feed_pages(api):
         ("update", {"id": 8}, {"color": "red"}),
     ]
     api.sql("alter table tags rename to labels")
+    assert api.error("GET", f"labels/changes?after={start + 3}") == (410, "72000")
+    original, start = start, api.get("labels/changes")["position"] - 5
     assert api.graphql(
         "query ($after: Int) {labels_feed(after: $after) {position changes {operation row {label}}}}",
         after=start + 3,
@@ -557,7 +616,7 @@ def test_change_feed_pages(api):
     assert api("DELETE", "labels/changes").status == 204
     assert (
         api("POST", "labels", {}).status == 201
-        and api.get("authors/changes")["position"] == start + 100003
+        and api.get("authors/changes")["position"] == original + 100003
     )
 
 

@@ -279,6 +279,8 @@ def test_indexes_are_used(api, db):
     api("""create table t (id integer primary key, m numeric(8, 2), d date, z timestamptz, u uuid, s text, j jsonb);
         create index m on t (m); create index d on t (d); create index z on t (z); create index u on t (u);
         create index s on t (s); create index j on t (j ->> 'name'); create index twice on t (m * 2)""")
+    # The dialects disagree about repeated keys, so each needs its own index.
+    db.execute("create index port_j on t ((j ->> 'name'))")
     for test in [
         "id = 2 * 3",
         "m > 10::numeric / 3",
@@ -409,11 +411,11 @@ def test_an_application_keeps_its_own_spellings(node, tmp_path):
     assert api.error("insert into k values ('soon', 1)") == "22P02"
     api("insert into f select d from k")
     assert api("select count(*) from f where d = '2024-01-15 10:00'") == [[1]]
-    assert api(f"select count(*) from e where t = '{shifted}' and t = $1", shifted) == [[1]]
+    assert api(f"select count(*) from e where t = '{moment}' and t = $1::timestamptz", shifted) == [[1]]
     api("create table rebuilt (t datetime, day date); insert into rebuilt select * from e")
     assert api("select * from rebuilt") == [[shifted, "2024-01-15 10:30:00"]]
     assert api("create table copied as select * from blank; select * from copied") == [[""]]
-    assert api(f"create table fresh (t datetime); insert into fresh values ('{shifted}') returning t") == [["2024-01-15 10:00:00"]]
+    assert api.error(f"insert into e (t) values ('{shifted}')") == "22009"
 
 
 def test_sqlite_idioms_keep_working(api):

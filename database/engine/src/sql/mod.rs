@@ -8,9 +8,13 @@
 mod allowed;
 mod analyze;
 mod at_time_zone;
+mod case;
 mod catalog;
+mod changed_rows;
 mod elements;
+pub mod json_digits;
 pub mod lexer;
+pub(crate) mod ranges;
 pub(crate) mod runtime;
 pub(crate) mod schema;
 mod syntax;
@@ -18,10 +22,12 @@ mod syntax;
 mod tests;
 mod translator;
 mod types;
+mod upkeep;
 
 pub use allowed::constructs::{check_constructs, is_literal_type};
 pub use allowed::grammar::classify_syntax_error;
 pub use catalog::{Catalog, Table, TableColumn};
+pub use changed_rows::ChangedRows;
 pub use elements::{ELEMENTS, pack_elements};
 pub use runtime::convert::{float_text, value_text};
 pub use runtime::interval::Interval;
@@ -30,6 +36,8 @@ pub use runtime::text::glob;
 pub use runtime::variants::check_input;
 pub use syntax::Edits;
 pub use types::{Declared, Kind};
+
+pub use upkeep::TableGuard;
 
 pub(crate) use analyze::Guard;
 pub(crate) use catalog::Spellings;
@@ -42,6 +50,8 @@ use std::sync::Arc;
 
 /// Starts the comment that selects PostgreSQL's rules.
 const MARKER: &str = "/*postgres";
+/// Starts the comment of [`json_digits`].
+const DIGITS_MARKER: &str = "/*digits";
 /// The name of a `real` parameter in that comment.
 const REAL_PARAMETER: &str = "real(parameter)";
 /// In [`Column::declared_type`](crate::Column::declared_type), this precedes the type of an expression.
@@ -55,6 +65,10 @@ pub struct Dialect {
     parameters: Vec<Declared>,
     /// Whether each parameter has the type of the column that it is assigned to.
     converted: bool,
+    /// Whether the statement inserts one of several rows that count as a single `INSERT`.
+    repeated: bool,
+    /// Whether decimals in parameters and results have the forms of [`json_digits`].
+    digits: bool,
     /// The names of the [`Zones`], or nothing for UTC.
     zones: String,
 }
@@ -68,10 +82,15 @@ impl Dialect {
     /// The comment for an `INSERT` whose parameters were converted with their columns' [`Type`](crate::Type).
     pub const CONVERTED: &str = "/*postgres converted*/";
 
+    /// The comment for a statement that runs once for each row of a request.
+    pub(crate) const REPEATED: &str = "/*repeated*/";
+
     /// The comment that selects this dialect, at the start of a statement.
     pub fn comment(&self) -> String {
         let name = |of: &Declared| match *of {
             Declared::REAL => REAL_PARAMETER,
+            Declared::SMALLINT => "smallint",
+            Declared::INTEGER => "integer",
             _ => of.kind.name(),
         };
         let names: Vec<_> = self.parameters.iter().map(name).collect();
@@ -82,14 +101,23 @@ impl Dialect {
         if let Some((zones, rest)) = Zones::split(request) {
             return Self { zones: zones.into(), ..Self::of(rest) };
         }
+        if request.starts_with(Self::REPEATED) {
+            return Self { repeated: true, ..Self::default() };
+        }
         if request.starts_with(Self::CONVERTED) {
             return Self { converted: true, ..Self::postgres(Vec::new()) };
         }
         let declared = |name: &str| match Declared::of_cast(name).unwrap_or_default().kind {
             _ if name == REAL_PARAMETER => Declared::REAL,
+            _ if name == "smallint" => Declared::SMALLINT,
+            _ if name == "integer" => Declared::INTEGER,
             Kind::Any => Kind::Unknown.into(),
             kind => kind.into(),
         };
+        if let Some((names, _)) = request.strip_prefix(DIGITS_MARKER).and_then(|rest| rest.split_once("*/")) {
+            let parameters = names.split_ascii_whitespace().map(declared).collect();
+            return Self { digits: true, parameters, ..Self::default() };
+        }
         let names = request.strip_prefix(MARKER).and_then(|rest| rest.split_once("*/"));
         names.map_or_else(Self::default, |(names, _)| {
             Self::postgres(names.split_ascii_whitespace().map(declared).collect())
@@ -111,9 +139,14 @@ pub struct Translation {
     pub(crate) setup: Option<String>,
     pub(crate) guard: Option<Guard>,
     pub(crate) postgres: bool,
+    pub(crate) digits: bool,
+    /// Constant expressions whose errors fail the statement, even if no row needs them.
+    pub(crate) constants: Vec<String>,
     /// The parser's error. The statement must not run, but SQLite's message is the better one.
     pub(crate) unparsed: Option<Error>,
     pub(crate) inline: crate::inline::Eligibility,
+    /// Set when the statement first runs.
+    upkeep: std::sync::OnceLock<Option<upkeep::Upkeep>>,
 }
 
 /// A column of a result.
@@ -185,7 +218,7 @@ pub fn fuzz_sql(input: &[u8]) {
     for dialect in [Dialect::default(), Dialect::postgres(Vec::new()), Dialect::of(&text)] {
         let _ = translate(&text, &dialect, &mut catalog);
     }
-    let _ = schema::Removal::parse(&text);
+    let _ = schema::Removal::parse(&text, true);
     let _ = Tokens::new(&text).and_then(|tokens| portable(&tokens));
     let _ = runtime::regex::Pattern::new(&text).and_then(|pattern| pattern.is_match("é"));
     let _ = runtime::text::template(&text, 1);

@@ -2,11 +2,12 @@
 
 use super::typed::{Form, Typed};
 use super::{Analyzer, Place, Result};
+use crate::sql::ranges::Width;
 use crate::sql::runtime::convert::Purpose;
 use crate::sql::runtime::in_column;
 use crate::sql::types::Variant;
 use crate::sql::{Declared, Kind, Table, TableColumn, literal};
-use crate::{Error, Value, quote};
+use crate::{Error, Value};
 
 /// Whether any value of one type converts to the other.
 fn converts(from: Kind, to: Kind) -> bool {
@@ -42,6 +43,7 @@ impl Analyzer<'_> {
         if self.postgres && !self.in_unchecked_view && to.kind == Kind::Text && value.is_current_time() {
             return Err(Error::new("0A000", "CURRENT_TIME as text is not supported; cast it to time first"));
         }
+        self.check_scale(&value, to.kind)?;
         let value = self.convertible(value, to);
         let to = self.target(value.kind, to);
         if to.variant == Variant::Plain {
@@ -51,15 +53,14 @@ impl Analyzer<'_> {
             } else if to.kind == Kind::Jsonb {
                 result.form = Form::Document;
             }
-            return Ok(result);
+            return Ok(result.with_width(Some(Width::Int4)));
         }
         let result = self.convert_explicitly(value, to, &to.to_string())?;
         Ok(result.with_form(Form::of_type(to)))
     }
 
     fn convert_explicitly(&mut self, value: Typed, to: Declared, name: &str) -> Result<Typed> {
-        // SQLite's `->>` is right for a scalar in `jsonb`, but `json` may repeat a key.
-        let reads_source = value.json.as_ref().is_some_and(|member| member.starts_with("stead_json_source("));
+        let reads_source = value.is_postgres_member();
         let value = if reads_source || to.kind == Kind::Text || to.kind.is_json() || to.kind.is_numeric() {
             self.json_text(value)
         } else {
@@ -95,51 +96,34 @@ impl Analyzer<'_> {
     /// The value to store in a column.
     pub fn assign(&mut self, value: Typed, table: &Table, column: &TableColumn) -> Result<Typed> {
         let value = self.convert_for_column(value, table, column)?;
-        if self.place == Place::Statement
-            && column.declared.kind == Kind::Jsonb
-            && table.is_stored()
-            && let Some(name) = table.key_table(column)?
-            && let Some(keys) = self.catalog.table(None, &name)?
-        {
-            let value = self.stored_spelling(value, &keys)?;
-            if self.postgres {
-                return Ok(value);
-            }
-            // This notes a spelling that is not normalized.
-            let label = literal(&table.label(column));
-            let sql = format!("stead_keep({}, 'jsonb pg_strict', 'any', {label})", value.sql);
-            return Ok(value.derived(self.edit(sql)));
-        }
-        Ok(value)
+        let value = self.reject_null_id(value, table, column);
+        let value = self.without_overflow(value);
+        self.key_value(value, table, column)
     }
 
-    /// Keys compare spellings, and only PostgreSQL's dialect normalizes `jsonb`. So a value takes the spelling
-    /// of an equal key from the other dialect or from an earlier release.
-    fn stored_spelling(&mut self, value: Typed, table: &Table) -> Result<Typed> {
-        let mut queries = Vec::new();
-        for column in table.columns.iter().filter(|column| column.declared.kind == Kind::Jsonb) {
-            if table.key_table(column)?.is_some()
-                && !(self.postgres && self.catalog.is_canonical(table, column)?)
-            {
-                let name = quote(&column.name);
-                queries.push(format!("SELECT {name} AS stead_stored FROM {}", quote(&table.name)));
-            }
+    /// A definition keeps SQLite's integer operators, so that other programs can run it. They
+    /// overflow to a float. `abs` of the smallest integer fails with "integer overflow" in plain SQLite.
+    fn without_overflow(&mut self, value: Typed) -> Typed {
+        let sql = &value.sql;
+        if self.place != Place::Definition || !value.kind.is_integer() || !value.declared {
+            return value;
         }
-        if queries.is_empty() {
-            return Ok(value);
+        let is_checked = sql.starts_with("stead_assign(") || sql.starts_with("iif(typeof(");
+        if is_checked || ![" + ", " - ", " * "].iter().any(|operator| sql.contains(operator)) {
+            return value;
         }
-        let rows = queries.join(" UNION ALL ");
-        let new = &value.sql;
-        let test = if self.postgres {
-            format!("stead_sort_key(stead_stored, 'jsonb') = stead_sort_key({new}, 'jsonb')")
-        } else {
-            format!("stead_stored = pg_cast({new}, 'text', 'jsonb')")
-        };
-        let sql = format!("coalesce((SELECT stead_stored FROM ({rows}) WHERE {test}), {new})");
-        Ok(value.derived(self.edit(sql)))
+
+        let sql = format!("iif(typeof({sql}) = 'real', abs({}), {sql})", i64::MIN);
+        value.derived(self.edit(sql))
     }
 
-    fn convert_for_column(&mut self, mut value: Typed, table: &Table, column: &TableColumn) -> Result<Typed> {
+    /// Like [`Self::assign`], but the value keeps its spelling even if an equal key has another.
+    pub fn convert_for_column(
+        &mut self,
+        mut value: Typed,
+        table: &Table,
+        column: &TableColumn,
+    ) -> Result<Typed> {
         let mut to = column.declared;
         self.infer(&value, to.kind);
         if self.dialect.converted && value.parameter.is_some() && to.kind != Kind::Interval {
@@ -167,10 +151,7 @@ impl Analyzer<'_> {
             return Ok(self.plain(value));
         }
         if to.kind == Kind::Text {
-            // PostgreSQL reads x'ff' as a bit string.
-            if self.postgres && !value.declared && matches!(value.constant, Some(Value::Blob(_))) {
-                return Err(Error::new("0A000", "bit strings are not supported"));
-            }
+            self.refuse_bits(&value)?;
             if self.postgres && value.kind == Kind::Bytea && (value.declared || value.parameter.is_some()) {
                 value = self.cast(value, Kind::Text.into(), "text")?;
             }
@@ -208,7 +189,7 @@ impl Analyzer<'_> {
             return Ok(value);
         }
         let keeps_spelling = self.keeps_spelling(&value, table, column)?;
-        to.kind = self.reading(to.kind);
+        value = self.refuse_offset(value, to.kind).map_err(|error| in_column(error, &label))?;
         if keeps_spelling {
             let sql =
                 format!("stead_keep({}, '{to}', {}, {})", value.sql, value.type_literal(), literal(&label));

@@ -1,5 +1,6 @@
 //! Gives the operands of a comparison, or the branches of a conditional, one representation.
 
+use super::numbers::common_width;
 use super::select::Query;
 use super::typed::{Form, Typed, list};
 use super::{Analyzer, Place, Result};
@@ -152,7 +153,7 @@ impl Analyzer<'_> {
         // Only a JSON string can equal such a literal, so SQLite's `->>` is right, and can use an index.
         let is_plain_string = |value: &Typed| match &value.constant {
             Some(Value::Text(text)) => serde_json::from_str::<serde::de::IgnoredAny>(text).is_err(),
-            _ => value.json.is_some() || value.is_null(),
+            _ => value.json.is_some() && !value.is_postgres_member() || value.is_null(),
         };
         let is_equality = comparison == Comparison::Equality;
         let members = values.iter().filter(|value| value.json.is_some()).count();
@@ -308,7 +309,7 @@ impl Analyzer<'_> {
                 || !is_strict
                 || keeps_scale && value.has_scale()
             {
-                true => Ok(value.clone()),
+                true => self.refuse_offset(value.clone(), kind),
                 false => self.coerce(value.clone(), kind),
             };
             match values.iter().zip(&dynamic).map(convert).collect::<Result<Vec<_>>>() {
@@ -322,7 +323,8 @@ impl Analyzer<'_> {
                         false => Form::Canonical,
                     };
                     values.clone_from_slice(&converted);
-                    return Ok(Typed::new(String::new(), kind, declared).with_form(form));
+                    let unified = Typed::new(String::new(), kind, declared).with_form(form);
+                    return Ok(unified.with_width(common_width(&converted)));
                 }
                 // SQLite allows `coalesce(day, 'never')`.
                 Err(error) if self.postgres || !error.is("22P02") => return Err(error),

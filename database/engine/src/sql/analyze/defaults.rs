@@ -2,7 +2,7 @@
 
 use super::select::without_parentheses;
 use super::typed::Typed;
-use super::{Analyzer, Result};
+use super::{Analyzer, Result, unquote};
 use crate::Error;
 use crate::sql::lexer::Tokens;
 use crate::sql::syntax::DEFAULT_VALUE;
@@ -11,6 +11,15 @@ use sqlite3_parser::ast::Expr;
 
 pub fn is_default(expr: &Expr<'_>) -> bool {
     matches!(without_parentheses(expr), Expr::FunctionCall { name, .. } if name.0 == DEFAULT_VALUE)
+}
+
+/// Whether an expression such as `day::date` converts a column to its canonical spelling.
+fn is_cast_of(expr: &Expr<'_>, column: &TableColumn) -> bool {
+    let Expr::FunctionCall { name, args: Some([Expr::Id(operand), ..]), .. } = expr else {
+        return false;
+    };
+    let has_spellings = column.declared.kind.is_temporal() || column.declared.kind == Kind::Uuid;
+    has_spellings && name.0 == "pg_cast" && unquote(operand.0).eq_ignore_ascii_case(&column.name)
 }
 
 /// The columns that PostgreSQL fills from a row without a column list. Unlike SQLite, it accepts a short row
@@ -73,6 +82,8 @@ impl Analyzer<'_> {
         }
         let value = self.operand(expr)?;
         match column {
+            // The row's own key would give the value its old spelling again.
+            Some(column) if is_cast_of(expr, column) => self.convert_for_column(value, table, column),
             Some(column) => self.assign(value, table, column),
             None => Ok(self.plain(value)),
         }

@@ -48,11 +48,23 @@ impl Analyzer<'_> {
 
     /// Like [`Self::expression`], but a decimal may keep its scale.
     pub fn operand(&mut self, expr: &Expr<'_>) -> Result<Typed> {
-        let value = match self.nested(|this| this.node(expr)) {
+        let value = match self.nested(|this| this.noting_constants(expr, |this| this.refined_node(expr))) {
             Err(error) if self.catalog.is_partial() && !error.is("54001") => Typed::default(),
             value => value?,
         };
         self.spend(value.sql.len()).map(|()| value)
+    }
+
+    /// Adds the properties that follow the same rule for every kind of expression.
+    fn refined_node(&mut self, expr: &Expr<'_>) -> Result<Typed> {
+        let start = self.grouping.mark();
+        let sibling_lost_scale = std::mem::take(&mut self.reads_lost_scale);
+        let value = self.node(expr)?;
+
+        let value = self.refine_number(expr, value, self.reads_lost_scale);
+        self.reads_lost_scale = sibling_lost_scale || value.lost_scale;
+        self.note_expression(expr, start);
+        Ok(value)
     }
 
     fn node(&mut self, expr: &Expr<'_>) -> Result<Typed> {
@@ -199,6 +211,7 @@ impl Analyzer<'_> {
         let declared = index.and_then(|index| self.dialect.parameters.get(index).copied());
         let (kind, form) = match declared {
             Some(Declared::REAL) => (Kind::Float, Form::Unrounded),
+            Some(of) if self.dialect.digits && of.kind.is_numeric() => (of.kind, Form::Digits),
             Some(of) => (of.kind, Form::Canonical),
             None => (Kind::Unknown, Form::Canonical),
         };
@@ -221,7 +234,7 @@ impl Analyzer<'_> {
                 let name = self.new_name();
                 self.edit(format!("(WITH {name}(c0) AS ({}) SELECT stead_single(c0) FROM {name})", query.sql))
             }
-            false => format!("({})", query.sql),
+            false => self.sqlite_scalar(&query),
         };
         Typed { kind: field.value.visible_kind(), ..field.value.derived(sql) }
     }
@@ -303,7 +316,7 @@ impl Analyzer<'_> {
             || self.postgres && !is_bytes && Declared::of_cast(name).is_ok() && to.kind != Kind::Bytea
         {
             // `integer` has 64 bits in SQLite, but its sum is still an integer.
-            if to.kind == Kind::Int4 {
+            if to.kind == Kind::Int4 && !self.has_current_rules() {
                 let wide = self.cast(value, Kind::Int8.into(), "int8")?;
                 return Ok(Typed { kind: Kind::Int4, ..wide });
             }

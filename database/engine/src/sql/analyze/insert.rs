@@ -6,7 +6,7 @@ use super::scope::fields_of;
 use super::typed::{Typed, list};
 use super::visibility::{Change, Guard};
 use super::write::find;
-use super::{Analyzer, Result, show};
+use super::{Analyzer, Result, lowercase, show};
 use crate::quote;
 use crate::sql::{Table, TableColumn};
 use sqlite3_parser::ast::{Expr, Name, OneSelect, QualifiedName, Select, Upsert, UpsertDo};
@@ -19,6 +19,15 @@ struct Targets<'a> {
     columns: Vec<Option<&'a TableColumn>>,
     /// The column list, which is empty if the statement needs none.
     names: Vec<String>,
+}
+
+impl Targets<'_> {
+    fn lowercase_names(&self) -> Vec<String> {
+        if self.names.is_empty() {
+            return self.columns.iter().flatten().map(|column| column.name.to_ascii_lowercase()).collect();
+        }
+        self.names.iter().map(|name| lowercase(name)).collect()
+    }
 }
 
 impl Analyzer<'_> {
@@ -48,7 +57,9 @@ impl Analyzer<'_> {
         let body = match source {
             Some((select, upsert)) => {
                 let (rows, is_single) = self.inserted_rows(select, &mut targets)?;
-                rows + &self.upsert(name, &table, upsert, is_single)?
+                let several = (!is_single || self.dialect.repeated).then_some((rows.as_str(), &targets));
+                let clauses = self.upsert(name, &table, upsert, several)?;
+                rows + &clauses
             }
             None => match self.zoned_defaults(&mut targets)? {
                 values if values.is_empty() => "DEFAULT VALUES".into(),
@@ -149,12 +160,13 @@ impl Analyzer<'_> {
         Ok(values)
     }
 
+    /// `several` has the inserted rows and their columns, if there can be more than one row.
     fn upsert(
         &mut self,
         name: &QualifiedName<'_>,
         table: &Arc<Table>,
         mut upsert: Option<&Upsert<'_>>,
-        is_single: bool,
+        several: Option<(&str, &Targets<'_>)>,
     ) -> Result<String> {
         if upsert.is_some() {
             self.enter(name)?;
@@ -165,7 +177,7 @@ impl Analyzer<'_> {
             upsert = current.next;
             sql += " ON CONFLICT";
             if let Some(index) = &current.index {
-                let target = self.index_key(index.targets, index.where_clause.as_ref())?;
+                let target = self.conflict_target(table, index.targets, index.where_clause.as_ref())?;
                 let indexed = with_indexed_case(target.clone(), &table.unique_indexes);
                 self.edits += usize::from(indexed != target);
                 sql += &indexed;
@@ -175,16 +187,18 @@ impl Analyzer<'_> {
                 continue;
             };
             let first = self.reads.len();
+            self.is_update = true;
             sql += " DO UPDATE";
             sql += &self.sets(table, sets)?;
             sql += &self.filter("WHERE ", where_clause.as_ref())?;
-            // Only SQLite accepts DO UPDATE without a conflict target.
-            if is_single || current.index.is_none() || !self.needs_snapshot() {
+            let Some((rows, targets)) = several.filter(|_| self.needs_snapshot()) else {
                 continue;
-            }
+            };
+
             self.refuse_own_reads("an upsert of several rows", first, table, Change::Update(sets))?;
-            let options = table.sql.rsplit(')').next().unwrap_or_default();
-            if table.is_stored() && !options.to_ascii_lowercase().contains("without") {
+            if !self.can_guard() {
+                self.guard_trigger_upsert(name, current.index.as_ref(), rows, &targets.lowercase_names())?;
+            } else if table.is_stored() {
                 self.guard = Some(Guard::DistinctRows);
             }
         }

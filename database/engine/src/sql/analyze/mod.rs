@@ -4,15 +4,22 @@
 //! precedence rules.
 
 mod assign;
+mod bit_strings;
 mod calls;
 mod clauses;
 mod compare;
+mod constants;
 mod defaults;
 mod definitions;
 mod elements;
 mod expression;
+mod grouping;
 mod insert;
+mod json;
+mod keys;
 mod names;
+mod numbers;
+mod offsets;
 mod operators;
 mod ordering;
 mod overrides;
@@ -72,15 +79,27 @@ struct Analyzer<'a> {
     postgres: bool,
     place: Place,
     zone: zones::ZoneState,
+    constants: constants::Constants,
+    /// Whether the statement has a literal such as `x'ff'`.
+    has_blob_literal: bool,
+    /// Whether `->` and `->>` must match an index that has SQLite's own operators.
+    native_members: bool,
     /// The schema of the view that is being analyzed.
     schema: Option<&'static str>,
     /// Whether that view was stored without the checks against PostgreSQL, and keeps its meaning.
     in_unchecked_view: bool,
+    /// Whether that view was stored without the checks of ranges, scales and groups.
+    in_older_view: bool,
+    /// Whether an operand of the current expression has [lost its scale](typed::Typed::lost_scale).
+    reads_lost_scale: bool,
+    grouping: grouping::Grouping,
     scopes: Vec<Scope>,
     ctes: Vec<Cte>,
     /// The tables that the statement has read so far. `None` is a common table expression or a missing table.
     reads: Vec<Option<std::sync::Arc<super::Table>>>,
     guard: Option<Guard>,
+    /// Whether the analysis has reached an `UPDATE`, or the `DO UPDATE` of an upsert.
+    is_update: bool,
     /// The source text of the outermost result columns, which is SQLite's name for them.
     item_texts: Vec<&'a str>,
     parameters: Vec<Declared>,
@@ -177,6 +196,7 @@ pub fn statement(tokens: &Tokens<'_>, dialect: &Dialect, catalog: &mut dyn Catal
         Cmd::ExplainQueryPlan(statement) => ("EXPLAIN QUERY PLAN ", statement),
     };
     let mut analyzer = Analyzer::new(catalog, dialect);
+    analyzer.has_blob_literal = tokens.iter().any(|token| token.kind == super::lexer::Kind::Blob);
     analyzer.enter_zone(statement)?;
     (analyzer.item_texts, analyzer.edits) = (item_texts(tokens), desugared.is_some().into());
     match statement {
@@ -192,6 +212,8 @@ pub fn statement(tokens: &Tokens<'_>, dialect: &Dialect, catalog: &mut dyn Catal
         _ => translation.sql = desugared.clone(),
     }
     translation.guard = analyzer.guard.filter(|_| prefix.is_empty());
+    translation.digits = dialect.digits;
+    translation.constants = analyzer.constants.found;
     translation.parameters = analyzer.parameters;
     Ok(translation)
 }
@@ -225,12 +247,19 @@ impl<'a> Analyzer<'a> {
             postgres: dialect.postgres,
             place: Place::Statement,
             zone: zones::ZoneState::default(),
+            constants: constants::Constants::default(),
+            has_blob_literal: false,
+            native_members: false,
             schema: None,
             in_unchecked_view: false,
+            in_older_view: false,
+            reads_lost_scale: false,
+            grouping: grouping::Grouping::default(),
             scopes: Vec::new(),
             ctes: Vec::new(),
             reads: Vec::new(),
             guard: None,
+            is_update: false,
             item_texts: Vec::new(),
             parameters: dialect.parameters.clone(),
             edits: 0,

@@ -60,7 +60,7 @@ impl Analyzer<'_> {
         columns: &[ResultColumn<'_>],
         texts: &[&str],
     ) -> Result<(String, Vec<Field>)> {
-        if self.needs_snapshot() && matches!(statement, Stmt::Update { from: Some(_), .. }) {
+        if self.postgres && self.needs_snapshot() && matches!(statement, Stmt::Update { from: Some(_), .. }) {
             self.refuse_joined_columns(columns)?;
         }
         self.scopes = vec![Scope::default()];

@@ -3,7 +3,8 @@
 mod ctes;
 mod using;
 
-use super::names::is_rowid;
+use super::grouping::Groups;
+use super::names::{differ_in_case, is_rowid};
 use super::select::Query;
 use super::typed::{Form, Typed};
 use super::{Analyzer, NODE_COST, Place, Result, clause, lowercase, parse, show, unquote, unsupported};
@@ -19,6 +20,8 @@ use std::sync::Arc;
 
 /// The form of [`MARKER`] in a view that was checked against PostgreSQL's rules when it was created.
 pub const CHECKED_VIEW: &str = "/*postgres checked*/";
+/// Follows [`CHECKED_VIEW`] in a view that has the [current rules](Analyzer::has_current_rules).
+pub const CURRENT_VIEW: &str = "/*ranges*/";
 
 /// A column of a table or of a result.
 #[derive(Clone, Default)]
@@ -33,6 +36,10 @@ pub struct Field {
     /// Whether it stands for all columns of an unknown table.
     pub opaque: bool,
     pub access: Access,
+    /// Whether it is in the primary key of a stored table.
+    pub is_key: bool,
+    /// Identifies the expression of a result column in a query with `GROUP BY`.
+    pub shape: u64,
 }
 
 /// Limits the use of a column whose value can differ from PostgreSQL's.
@@ -44,6 +51,8 @@ pub enum Access {
     Qualified,
     /// The value of `json_each`. PostgreSQL returns an object's members as JSON, and rejects arrays.
     JsonValue,
+    /// A column of a `USING` that became `ON`. SQLite would find its name on both sides.
+    Merged,
 }
 
 impl Field {
@@ -51,6 +60,7 @@ impl Field {
     pub fn replacement(&self, source: &Source, is_qualified: bool) -> Result<Option<String>> {
         match self.access {
             Access::Qualified if !is_qualified => Err(unconvertible(&self.name)),
+            Access::Merged if !is_qualified => Ok(Some(source.reference(self))),
             Access::JsonValue => {
                 let table = quote(&source.name);
                 let refusal = "stead_refuse('json_each cannot return the values of an object')";
@@ -64,6 +74,8 @@ impl Field {
 pub struct Source {
     /// The lowercase name or alias.
     pub name: String,
+    /// The same in its original case.
+    written: String,
     pub fields: Vec<Field>,
     /// Whether its columns need the name, as those of `excluded` do.
     pub qualified: bool,
@@ -85,6 +97,7 @@ pub struct Scope {
     pub is_limit: bool,
     /// The aliases of the result columns. SQLite sees them even in a join condition.
     pub alias_names: Vec<String>,
+    pub groups: Groups,
 }
 
 impl Scope {
@@ -132,10 +145,12 @@ pub fn fields_of(table: &Arc<Table>) -> Vec<Field> {
             },
             size: column.declared.size,
             not_null: column.not_null || column.primary_key,
+            lost_scale: kind.is_numeric() && column.declared.size.is_none() && !column.is_foreign,
             is_column: true,
             ..Typed::new(String::new(), kind, column.is_typed())
         };
-        Field { name: column.name.clone(), value, hidden: column.hidden, ..Field::default() }
+        let is_key = column.primary_key;
+        Field { name: column.name.clone(), value, hidden: column.hidden, is_key, ..Field::default() }
     };
     table.columns.iter().enumerate().map(field).collect()
 }
@@ -162,6 +177,7 @@ fn as_table(fields: &[Field], names: impl IntoIterator<Item = String>) -> Vec<Fi
             name,
             value,
             access: Access::Direct,
+            is_key: false,
             ..field.clone()
         }
     };
@@ -172,6 +188,11 @@ impl Analyzer<'_> {
     /// Whether names, joins and table functions must have PostgreSQL's meaning.
     pub fn is_checked(&self) -> bool {
         self.postgres && !self.in_unchecked_view
+    }
+
+    /// Whether ranges, scales and groups are checked too. A view that was stored without that stays readable.
+    pub fn has_current_rules(&self) -> bool {
+        self.postgres && !self.in_older_view
     }
 
     pub fn column(&mut self, table: Option<&str>, name: &str, sql: String) -> Result<Typed> {
@@ -188,13 +209,17 @@ impl Analyzer<'_> {
             return Ok(value);
         }
         let found = self.scopes.iter().rev().find_map(|scope| {
-            let fields = scope.columns(table.as_deref()).map(|(_, field)| field);
-            let mut fields =
-                fields.chain(scope.aliases.iter().filter(|_| table.is_none())).inspect(|_| visited += 1);
-            fields.find(|field| field.name.eq_ignore_ascii_case(&name))
+            let fields = scope.columns(table.as_deref()).map(|(source, field)| (Some(source), field));
+            let aliases = scope.aliases.iter().filter(|_| table.is_none()).map(|field| (None, field));
+            let mut fields = fields.chain(aliases).inspect(|_| visited += 1);
+            fields.find(|(_, field)| field.name.eq_ignore_ascii_case(&name))
         });
+        let sql = match found {
+            Some((Some(source), field)) if field.access == Access::Merged => source.reference(field),
+            _ => sql,
+        };
         let value = match (found, sql.to_ascii_lowercase().as_str()) {
-            (Some(field), _) => Typed { kind: field.value.visible_kind(), ..field.value.clone() },
+            (Some((_, field)), _) => Typed { kind: field.value.visible_kind(), ..field.value.clone() },
             (_, truth @ ("true" | "false")) => Typed {
                 declared: false,
                 ..Typed::of_value(Value::Integer((truth == "true").into()), Kind::Bool)
@@ -218,11 +243,19 @@ impl Analyzer<'_> {
 
     pub fn add_source(&mut self, name: &str, fields: Vec<Field>, qualified: bool) -> Result<()> {
         self.spend(NODE_COST * fields.len())?;
+        let written = unquote(name);
+        let mut others = self.scopes.iter().flat_map(|scope| &scope.sources).map(|source| &source.written);
+        if self.has_current_rules() && others.any(|other| differ_in_case(other, &written)) {
+            return Err(unsupported(format!(
+                "two tables named {written:.63} differ only in case; rename one"
+            )));
+        }
+
         let (scope, name) = (self.scope(), lowercase(name));
         let visible = (0..fields.len()).filter(|&index| !fields[index].hidden && !qualified);
         let source = scope.sources.len();
         scope.star.extend(visible.map(|index| (source, index)));
-        scope.sources.push(Source { name, fields, qualified, is_outside: false });
+        scope.sources.push(Source { name, written, fields, qualified, is_outside: false });
         Ok(())
     }
 
@@ -279,7 +312,9 @@ impl Analyzer<'_> {
         (self.schema, self.postgres) = ((!view.temporary).then_some("main"), view.sql.contains(MARKER));
         let was_unchecked = std::mem::replace(&mut self.in_unchecked_view, !view.sql.contains(CHECKED_VIEW));
         let literal_zone = std::mem::take(&mut self.zone.literals);
+        let was_older = std::mem::replace(&mut self.in_older_view, !view.sql.contains(CURRENT_VIEW));
         let (edits, query) = (self.edits, self.select(select, false));
+        self.in_older_view = was_older;
         self.zone.literals = literal_zone;
         self.in_unchecked_view = was_unchecked;
         (self.scopes, self.ctes, self.schema, self.postgres) = outer;
@@ -362,7 +397,8 @@ impl Analyzer<'_> {
         let mut group_source = first_source;
         for join in from.joins.iter().flatten() {
             let (right_source, right) = (self.scope().sources.len(), self.scope().star.len());
-            let mut part = format!(" {} {}", show(&join.operator), self.source(&join.table)?);
+            let table = self.source(&join.table)?;
+            let mut part = format!(" {} {table}", show(&join.operator));
             let kind = match join.operator {
                 JoinOperator::TypedJoin(Some(kind)) => kind,
                 _ => JoinType::empty(),
@@ -384,18 +420,24 @@ impl Analyzer<'_> {
                 fields.filter(|_| kind.contains(side)).for_each(|field| field.value.not_null = false);
             }
             let mut test = None;
+            let mut merged = Vec::new();
             match &join.constraint {
                 Some(JoinConstraint::On(expr)) => test = Some(expr),
                 Some(constraint @ JoinConstraint::Using(names)) => {
                     part += &format!(" {}", show(constraint));
-                    self.merge(
+                    merged = self.merge(
                         [first, group, right],
                         Some(names.iter().map(|name| unquote(name.0)).collect()),
                         kind,
                     )?;
                 }
-                None if kind.contains(JoinType::NATURAL) => self.merge([first, group, right], None, kind)?,
+                None if kind.contains(JoinType::NATURAL) => {
+                    merged = self.merge([first, group, right], None, kind)?
+                }
                 None => {}
+            }
+            if let Some(join) = self.join_by_meaning(&table, &merged, kind)? {
+                part = join;
             }
             tests.push((part, test, group_source..self.scope().sources.len()));
         }
@@ -415,15 +457,16 @@ impl Analyzer<'_> {
     }
 
     /// Lists each column of `USING` once in `*`. `left` and `right` are where the two sides start in it,
-    /// and `group` is where PostgreSQL's left side starts.
+    /// and `group` is where PostgreSQL's left side starts. Returns the pairs of columns.
     fn merge(
         &mut self,
         [left, group, right]: [usize; 3],
         names: Option<Vec<String>>,
         kind: JoinType,
-    ) -> Result<()> {
+    ) -> Result<Vec<using::Pair>> {
         let (postgres, width) = (self.postgres, self.scope().star.len());
         let is_checked = self.is_checked();
+        let checks_case = self.has_current_rules() && kind.contains(JoinType::NATURAL);
         let has_zone = self.has_zone();
         self.spend(8 * width * (right - left))?;
         let scope = self.scope();
@@ -440,7 +483,9 @@ impl Analyzer<'_> {
             side.iter().copied().find(|at| !field(at).opaque && field(at).name.eq_ignore_ascii_case(name))
         };
         let find_in_postgres = |side: &[(usize, usize)], name: &str| {
-            side.iter().copied().find(|at| !field(at).opaque && field(at).is_named(name))
+            let named = side.iter().copied().filter(|at| !field(at).opaque && field(at).is_named(name));
+            // A stored column matches in any case, but the exact name comes first.
+            named.min_by_key(|at| field(at).postgres_name() != name)
         };
         let (mut kept, mut dropped) = (Vec::new(), Vec::new());
         let mut mixed = Vec::new();
@@ -448,7 +493,12 @@ impl Analyzer<'_> {
             let found = find(&scope.star[left..right], name).zip(find(&scope.star[right..], name));
             let expected = find_in_postgres(&scope.star[group..right], name)
                 .zip(find_in_postgres(&scope.star[right..], name));
-            if is_checked && found != expected && (expected.is_some() || kind.contains(JoinType::NATURAL)) {
+            let has_two_names = checks_case
+                && found
+                    .is_some_and(|(one, other)| field(&one).postgres_name() != field(&other).postgres_name());
+            if has_two_names
+                || is_checked && found != expected && (expected.is_some() || kind.contains(JoinType::NATURAL))
+            {
                 return Err(unsupported(format!("cannot match column {name:.63} by its name; join with ON")));
             }
             if let Some((one, other)) = found {
@@ -482,10 +532,10 @@ impl Analyzer<'_> {
             scope.reordered = true;
         }
         // Without its table's name, such a column has the value of the side that has a row.
-        for (source, index) in kept.into_iter().filter(|_| kind.contains(JoinType::RIGHT)) {
+        for &(source, index) in kept.iter().filter(|_| kind.contains(JoinType::RIGHT)) {
             let field = &mut scope.sources[source].fields[index];
             field.value.sql = quote(&field.name);
         }
-        Ok(())
+        Ok(kept.into_iter().zip(dropped).map(|(left, right)| [left, right]).collect())
     }
 }

@@ -2,6 +2,7 @@
 
 use super::{Analyzer, Place, Result};
 use crate::Value;
+use crate::sql::ranges::Width;
 use crate::sql::runtime::convert::{Purpose, convert};
 use crate::sql::runtime::decimal::Decimal;
 use crate::sql::types::Variant;
@@ -24,6 +25,8 @@ pub enum Form {
     Wide,
     /// A decimal as text with its scale. SQLite cannot even test it for equality.
     Digits,
+    /// An integer whose type has fewer than 64 bits.
+    Narrow(Width),
     /// A `real`, as the double with the same shortest digits.
     Single,
     /// A double in a column or a parameter that is declared as `real`.
@@ -50,6 +53,8 @@ pub struct Typed {
     /// The size in the declared type of a column.
     pub size: Option<u32>,
     pub not_null: bool,
+    /// Whether its scale depends on a `numeric` column that has none, and so drops trailing zeros.
+    pub lost_scale: bool,
     /// Whether it is a table's column, which has an affinity and may have an index.
     pub is_column: bool,
     /// The value of a literal. A decimal is text.
@@ -276,7 +281,8 @@ impl Analyzer<'_> {
         let differs = value.kind.is_numeric()
             || value.is_current_time()
             || matches!(value.kind, Kind::Bool | Kind::Float | Kind::Timestamptz | Kind::Jsonb);
-        match self.postgres && (differs || value.json.is_some()) {
+        let is_wide_parameter = value.parameter.is_some() && value.has_scale();
+        match self.postgres && (differs || value.json.is_some()) || is_wide_parameter {
             true => self.cast(value, Kind::Text.into(), "text"),
             false => Ok(self.plain(value)),
         }
@@ -308,17 +314,10 @@ impl Analyzer<'_> {
         }))
     }
 
-    /// The type that text is read as. SQLite applies the offset of a timestamp, and PostgreSQL drops it.
-    pub fn reading(&self, kind: Kind) -> Kind {
-        match kind {
-            Kind::Timestamp if !self.postgres => Kind::Timestamptz,
-            kind => kind,
-        }
-    }
-
     /// Converts a value implicitly.
     pub fn coerce(&mut self, value: Typed, kind: Kind) -> Result<Typed> {
         self.infer(&value, kind);
+        let value = self.refuse_offset(value, kind)?;
         let value = self.zoned(value, kind)?;
         let from = value.kind;
         let is_kept = from.same(kind)
@@ -329,18 +328,11 @@ impl Analyzer<'_> {
             let value = self.canonical(value)?;
             return Ok(Typed { kind: if from.same(kind) { from } else { kind }, ..value });
         }
-        let read_as = self.reading(kind);
-        if let Some(folded) = self.fold(&value, read_as.into(), Purpose::Compare) {
-            let folded = self.settle(folded?);
-            let kind = if read_as == kind { folded.kind } else { kind };
-            return Ok(Typed { kind, ..folded });
+        if let Some(folded) = self.fold(&value, kind.into(), Purpose::Compare) {
+            return Ok(self.settle(folded?));
         }
-        let sql = self.edit(format!(
-            "stead_convert({}, '{}', {})",
-            value.sql,
-            read_as.name(),
-            value.type_literal()
-        ));
+        let sql =
+            self.edit(format!("stead_convert({}, '{}', {})", value.sql, kind.name(), value.type_literal()));
         let form = if kind.is_numeric() { Form::Wide } else { Form::Canonical };
         Ok(Typed::new(sql, kind, true).with_form(form))
     }

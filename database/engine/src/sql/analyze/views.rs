@@ -2,10 +2,11 @@
 
 use super::definitions::find;
 use super::returning::aliased;
-use super::scope::{Access, CHECKED_VIEW, Field, Scope};
+use super::scope::{Access, CHECKED_VIEW, CURRENT_VIEW, Field, Scope};
 use super::{Analyzer, Place, Result, unsupported};
 use crate::quote;
 use crate::sql::Edits;
+use crate::sql::case::check_distinct;
 use crate::sql::lexer::Tokens;
 use sqlite3_parser::ast::{OneSelect, ResultColumn, Select};
 use std::collections::HashSet;
@@ -14,11 +15,13 @@ use std::collections::HashSet;
 /// none for a subquery without an alias.
 fn can_be_listed(field: &Field) -> bool {
     let has_name = field.postgres_name().eq_ignore_ascii_case(&field.name);
-    has_name && field.access == Access::Direct && !field.value.sql.starts_with("\"stead_")
+    has_name
+        && matches!(field.access, Access::Direct | Access::Merged)
+        && !field.value.sql.starts_with("\"stead_")
 }
 
 /// Adds or completes the column list, which ends before the `AS` at an index.
-fn name_columns(fields: &[Field], tokens: &Tokens<'_>, at: usize, edits: &mut Edits) {
+fn name_columns(fields: &[Field], tokens: &Tokens<'_>, at: usize, edits: &mut Edits) -> Result<()> {
     let open = find(tokens, 0, "(").min(at);
     let given = (open..at).filter(|&at| !tokens.at(at).is_any("( , )"));
     let mut names: Vec<_> = given.map(|at| quote(&tokens.at(at).value())).collect();
@@ -30,6 +33,7 @@ fn name_columns(fields: &[Field], tokens: &Tokens<'_>, at: usize, edits: &mut Ed
     if distinct.len() == names.len() {
         edits.replace(tokens, open..at, &format!("({}) ", names.join(", ")));
     }
+    check_distinct("columns", names)
 }
 
 impl Analyzer<'_> {
@@ -50,12 +54,12 @@ impl Analyzer<'_> {
         let mut edits = Edits::default();
         if !query.fields.iter().any(|field| field.opaque) {
             self.expand_stars(select, tokens, &mut edits)?;
-            name_columns(&query.fields, tokens, at, &mut edits);
+            name_columns(&query.fields, tokens, at, &mut edits)?;
         }
         self.postgres = false;
         self.names = 0;
         if self.select(select, false).map(|native| native.sql) != Ok(query.sql) {
-            edits.replace(tokens, at..at, &format!("{CHECKED_VIEW} "));
+            edits.replace(tokens, at..at, &format!("{CHECKED_VIEW} {CURRENT_VIEW} "));
         }
         Ok(edits.apply(tokens.sql))
     }

@@ -1,22 +1,26 @@
 //! In PostgreSQL, a statement sees the tables as they were before it. In SQLite, it sees its own changes.
 
+use super::select::Query;
 use super::write::find;
-use super::{Analyzer, Place, Result, lowercase, unsupported};
-use crate::sql::Table;
+use super::{Analyzer, Place, Result, lowercase, show, unsupported};
+use crate::sql::changed_rows::CHANGED_TWICE;
 use crate::sql::lexer::Tokens;
-use sqlite3_parser::ast::{Name, Set};
+use crate::sql::{Table, literal};
+use sqlite3_parser::ast::{Expr, Name, QualifiedName, Set, UpsertIndex};
 use std::sync::Arc;
 
 /// A check that a write needs while it runs.
 #[derive(Debug)]
 pub enum Guard {
-    /// An upsert must not change a row twice. The last column of its result is the rowid, which the client
-    /// does not see.
+    /// An upsert must not change a row twice. The last column of its result identifies the row, and the
+    /// client does not see it.
     DistinctRows,
     /// This query counts the rows of a `DELETE`. SQLite's count omits those that a cascade deleted first.
     Count(String),
     /// This `UPDATE` must be valid. It lacks the added `FROM` clause, with which SQLite accepts aggregates.
     Valid(String),
+    /// In a trigger, these statements must precede the write.
+    Trigger(String),
 }
 
 /// The kind of change to a table's rows.
@@ -67,9 +71,75 @@ impl Change<'_> {
 }
 
 impl Analyzer<'_> {
-    /// Triggers have SQLite's syntax, and keep its rules for visibility.
+    /// A gateway analyzes a statement only for its types, and leaves these rules to the primary.
     pub fn needs_snapshot(&self) -> bool {
-        self.postgres && self.place == Place::Statement && !self.catalog.is_partial()
+        !self.catalog.is_partial()
+    }
+
+    /// Whether the write is a statement of its own, which can have checks outside its text.
+    pub fn can_guard(&self) -> bool {
+        self.needs_snapshot() && self.place == Place::Statement
+    }
+
+    /// The text of a scalar subquery in SQLite's dialect. An update must not take the first of several rows.
+    pub fn sqlite_scalar(&mut self, query: &Query) -> String {
+        let sql = &query.sql;
+        let is_in_view = self.schema.is_some();
+        if !self.is_update || !self.can_guard() || query.is_single || is_in_view {
+            return format!("({sql})");
+        }
+
+        // The value does not pass through the aggregate, where it would lose its affinity.
+        let name = self.new_name();
+        let counted = format!("SELECT c0, stead_single(1) AS found FROM {name}");
+        self.edit(format!("(WITH {name}(c0) AS ({sql}) SELECT c0 FROM ({counted}) WHERE found)"))
+    }
+
+    /// Makes a trigger fail if the rows of an upsert repeat a key. A trigger cannot return the rows that it
+    /// changes, so it groups them first. `columns` has the lowercase name of each column of `rows`.
+    pub fn guard_trigger_upsert(
+        &mut self,
+        table: &QualifiedName<'_>,
+        target: Option<&UpsertIndex<'_>>,
+        rows: &str,
+        columns: &[String],
+    ) -> Result<()> {
+        let refusal = || {
+            unsupported(
+                "in a trigger, an upsert of several rows needs ON CONFLICT (...) with inserted columns",
+            )
+        };
+        let target = target.filter(|target| target.where_clause.is_none()).ok_or_else(refusal)?;
+        let mut stored = Vec::new();
+        let mut keys = Vec::new();
+        for term in target.targets {
+            let Expr::Id(name) = &term.expr else {
+                return Err(refusal());
+            };
+            let index = columns.iter().position(|column| *column == lowercase(name.0)).ok_or_else(refusal)?;
+            stored.push(format!("{} AS c{index}", name.0));
+            keys.push(format!("c{index}"));
+        }
+
+        let names: Vec<_> = (0..columns.len()).map(|index| format!("c{index}")).collect();
+        let names = names.join(", ");
+        let stored = stored.join(", ");
+        let complete = keys.join(" NOTNULL AND ");
+        let keys = keys.join(", ");
+        // The empty query gives the keys the collations of their columns.
+        let check = format!(
+            "SELECT raise(ABORT, {}) FROM (WITH stead_rows({names}) AS ({rows}) \
+             SELECT {stored} FROM {} WHERE 0 UNION ALL SELECT {keys} FROM stead_rows) \
+             WHERE {complete} NOTNULL GROUP BY {keys} HAVING count(*) > 1; ",
+            literal(CHANGED_TWICE),
+            show(&table.name),
+        );
+        let check = self.edit(check);
+        match &mut self.guard {
+            Some(Guard::Trigger(earlier)) => earlier.push_str(&check),
+            guard => *guard = Some(Guard::Trigger(check)),
+        }
+        Ok(())
     }
 
     /// Refuses a clause that reads what the statement changes. `first` is the clause's first index in
@@ -92,7 +162,7 @@ impl Analyzer<'_> {
         while let Some(table) = pending.pop() {
             if table.name == target.name {
                 return Err(unsupported(format!(
-                    "a subquery in {clause} cannot read a table that the statement changes"
+                    "a subquery in {clause} cannot read a table that the statement changes; use a separate query"
                 )));
             }
             if seen.insert(table.name.clone()) {

@@ -5,7 +5,7 @@ use super::scope::{Field, Scope, fields_of};
 use super::typed::Typed;
 use super::visibility::{Change, Guard};
 use super::{Analyzer, Place, Result, clause, show, unquote, unsupported};
-use crate::sql::{Table, TableColumn};
+use crate::sql::{ChangedRows, Table, TableColumn};
 use crate::{Error, quote};
 use sqlite3_parser::ast::{
     Expr, FromClause, InsertBody, Name, QualifiedName, ResolveType, Set, SortedColumn, Stmt, TriggerCmd,
@@ -40,6 +40,7 @@ impl Analyzer<'_> {
             }
             _ => return Err(Error::internal("expected a query or a write")),
         };
+        self.is_update = matches!(statement, Stmt::Update { .. });
         let texts = std::mem::take(&mut self.item_texts);
         let (mut sql, table) = (self.with(with.as_ref())?, self.table(name)?.unwrap_or_default());
         let with_length = sql.len();
@@ -85,18 +86,21 @@ impl Analyzer<'_> {
             None => Default::default(),
         };
         if matches!(self.guard, Some(Guard::DistinctRows)) {
-            items += if items.is_empty() { "_rowid_" } else { ", _rowid_" };
-            self.edits += 1;
+            if !items.is_empty() {
+                items += ", ";
+            }
+            items += &self.edit(ChangedRows::key(&table));
         }
         sql += &clause("RETURNING ", (!items.is_empty()).then_some(items));
         Ok((sql + &last, fields))
     }
 
-    /// A value for the client. Only the PostgreSQL gateway reads a decimal that no number holds.
+    /// A value for the client. Only some clients read a decimal that no number holds.
     pub fn result(&mut self, value: Typed) -> Typed {
         match self.postgres {
             true if value.has_scale() => self.apply("stead_digits", &value),
             true => self.padded(value),
+            false if self.dialect.digits && value.is_wide() => self.exact_number(value),
             false => self.plain(value),
         }
     }
@@ -128,7 +132,7 @@ impl Analyzer<'_> {
         let (place, mut parts) = (std::mem::replace(&mut self.place, Place::Index), Vec::new());
         for term in terms {
             let rest = clause("", term.order.as_ref().map(show)) + &clause("", term.nulls.as_ref().map(show));
-            parts.push(self.expression(&term.expr)?.sql + &rest);
+            parts.push(self.index_term(&term.expr)? + &rest);
         }
         let sql = format!(" ({}){}", parts.join(", "), self.filter("WHERE ", filter)?);
         self.place = place;
@@ -151,7 +155,9 @@ impl Analyzer<'_> {
             && self.needs_snapshot()
             && (self.reads.len() > reads || Change::Update(sets).cascades_within(&table)?)
         {
-            self.guard = Some(Guard::Valid(format!("UPDATE {}{assignments}", show(name))));
+            if self.can_guard() {
+                self.guard = Some(Guard::Valid(format!("UPDATE {}{assignments}", show(name))));
+            }
             from = Some(self.edit("(SELECT 1 AS stead_snapshot)".into()));
         }
         Ok(assignments + &clause("FROM ", from))
@@ -202,9 +208,9 @@ impl Analyzer<'_> {
         let mut side = self.side(&set.expr)?;
         self.assign_row(&mut side.values, table, &columns)?;
         // SQLite would take the first of several rows.
-        if self.needs_snapshot() && side.query.as_ref().is_some_and(|query| !query.is_single) {
+        if self.can_guard() && side.query.as_ref().is_some_and(|query| !query.is_single) {
             for value in &mut side.values {
-                value.sql = format!("stead_single({})", value.sql);
+                value.sql = self.edit(format!("stead_single({})", value.sql));
             }
         }
         Ok(format!("({}) = {}", names(&set.col_names), self.print_side(side)))
@@ -212,7 +218,8 @@ impl Analyzer<'_> {
 
     pub fn trigger_command(&mut self, command: &TriggerCmd<'_>) -> Result<String> {
         let scopes = self.scopes.len();
-        let sql = match command {
+        self.reads.clear();
+        let mut sql = match command {
             TriggerCmd::Select(select) => self.select(select, false)?.sql,
             TriggerCmd::Insert { or_conflict, tbl_name, col_names, select, upsert } => {
                 let columns = col_names.as_ref().map(|columns| &columns[..]);
@@ -233,6 +240,10 @@ impl Analyzer<'_> {
             }
         };
         self.scopes.truncate(scopes);
+
+        if let Some(Guard::Trigger(checks)) = self.guard.take() {
+            sql.insert_str(0, &checks);
+        }
         Ok(sql)
     }
 }

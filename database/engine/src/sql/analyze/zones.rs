@@ -38,7 +38,7 @@ fn named_kind(name: &Typed) -> Kind {
 }
 
 /// SQLite's own functions return UTC without an offset.
-fn is_sqlite_time(value: &Typed) -> bool {
+pub fn is_sqlite_time(value: &Typed) -> bool {
     let name = value.sql.split('(').find(|part| !part.is_empty()).unwrap_or_default();
     !value.declared && ["datetime", "strftime"].iter().any(|known| known.eq_ignore_ascii_case(name))
 }
@@ -99,7 +99,7 @@ impl Analyzer<'_> {
     }
 
     fn zoned_literal(&mut self, value: Typed) -> Result<Typed> {
-        let Cow::Owned(text) = self.zone.literals.qualify(text_of(&value).unwrap_or_default()) else {
+        let Cow::Owned(text) = self.zone.literals.qualify(text_of(&value).unwrap_or_default())? else {
             return Ok(value);
         };
         // A view is stored as written, so the literal would lose its zone.

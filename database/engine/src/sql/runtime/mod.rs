@@ -6,12 +6,16 @@
 pub mod column;
 pub mod convert;
 pub mod decimal;
+mod extremes;
 mod floats;
 mod foreign;
 pub mod interval;
 mod json;
 mod jsonb;
+mod keys;
+mod libm;
 pub mod math;
+pub mod offset;
 mod powers;
 pub mod regex;
 pub mod temporal;
@@ -171,6 +175,14 @@ const FUNCTIONS: &[(&str, &[i32], Function)] = &[
         places => Ok(places),
     }),
     ("stead_millionths", &[1], |values| math::millionths(&values[0]).map(Value::Integer)),
+    ("stead_libm", &[2], |values| libm::apply(string(&values[0])?, math::float(&values[1])?)),
+    ("stead_new_key", &[2], |values| keys::new_key(take(values), kind(&values[1])?)),
+    // Like `stead_plain`, but it keeps the digits that no number holds.
+    ("stead_exact", &[2], |values| match take(values) {
+        text @ Value::Text(_) => Ok(text),
+        wide @ Value::Blob(_) => Ok(Value::Text(crate::numbers::marked(&Decimal::of(&wide)?.to_string()))),
+        value => plain(&value, integer(&values[1])? != 0),
+    }),
     ("left", &[2], |values| side(values, true)),
     ("right", &[2], |values| side(values, false)),
     ("extract", &[2], date_part),
@@ -205,7 +217,7 @@ fn failure(error: Error) -> rusqlite::Error {
 pub fn restore(message: &str) -> Option<Error> {
     let (sqlstate, message) = message.strip_prefix(ERROR_PREFIX)?.split_once(": ")?;
     let is_data_error =
-        sqlstate.len() == 5 && ["0A", "21", "22", "42"].iter().any(|class| sqlstate.starts_with(class));
+        sqlstate.len() == 5 && ["0A", "21", "22", "23", "42"].iter().any(|class| sqlstate.starts_with(class));
     is_data_error.then(|| Error::new(sqlstate, message))
 }
 
@@ -343,7 +355,7 @@ fn keep(values: &mut [Value], spellings: &Spellings) -> Result<Value, Error> {
         (values[0].clone(), !kind(&values[2])?.has_date() && kind(&values[2])? != Kind::Uuid);
     match assign(values, spellings) {
         Err(error) if is_new => return Err(error),
-        Ok(converted) if converted == value => {}
+        Ok(converted) if converted == value && !(is_new && keys::has_trailing_zeros(&value)) => {}
         _ => spellings.mark_irregular(string(&values[3])?),
     }
     Ok(value)
@@ -372,11 +384,12 @@ pub fn register(
     rng: Rng,
 ) -> rusqlite::Result<()> {
     for (name, counts, function) in
-        [FUNCTIONS, column::FUNCTIONS, temporal::zone::FUNCTIONS].into_iter().flatten()
+        [FUNCTIONS, column::FUNCTIONS, offset::FUNCTIONS, temporal::zone::FUNCTIONS].into_iter().flatten()
     {
         counts.iter().try_for_each(|count| strict(connection, (name, *count), function))?;
     }
     variants::register(connection)?;
+    extremes::register(connection)?;
     case_function(connection, "stead_lower", str::to_ascii_lowercase, text::lower)?;
     case_function(connection, "stead_upper", str::to_ascii_uppercase, text::upper)?;
     operator(connection, "stead_integer", math::arithmetic)?;

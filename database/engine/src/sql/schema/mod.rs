@@ -9,6 +9,7 @@ mod removal;
 pub use removal::Removal;
 
 use super::MARKER;
+use super::case::{check_distinct, constraint_names};
 use super::lexer::Tokens;
 use crate::{Context, Error};
 use objects::{Name, Object, views};
@@ -27,7 +28,11 @@ fn skip(tokens: &Tokens<'_>, at: &mut usize, words: &str) -> bool {
 
 fn still_needed(dependent: &Object) -> Error {
     let Object { kind, name, .. } = dependent;
-    Error::new("2BP01", format!("cannot drop an object that {kind} {name} depends on"))
+    let message = format!(
+        "cannot drop an object that {kind} {name} depends on: drop that {kind} first. To rebuild a table \
+         and keep its dependents, run PRAGMA foreign_keys = off before BEGIN"
+    );
+    Error::new("2BP01", message)
 }
 
 /// Runs a `CREATE` or `ALTER`, and fails if it leaves a foreign key or a view invalid.
@@ -37,6 +42,7 @@ pub fn define<T>(
     run: impl FnOnce() -> Result<T, Error>,
 ) -> Result<T, Error> {
     let tokens = Tokens::new(request)?;
+    check_new_name(db, &tokens)?;
     let kind = 1 + usize::from(tokens.at(1).is_any("temp temporary"));
     if !tokens.at(kind).is_any("table view") || !db.db_config(FOREIGN_KEYS)? {
         return run();
@@ -49,6 +55,12 @@ pub fn define<T>(
         Some(object) => object.fault(db)?.is_none(),
         None => true,
     };
+
+    let mut constraints = constraint_names(&tokens);
+    if let Some(table) = existing.as_ref().filter(|_| !constraints.is_empty()) {
+        constraints.extend(constraint_names(&Tokens::new(&table.sql)?));
+    }
+    check_distinct("constraints", constraints)?;
 
     let result = if tokens.at(0).is("alter") {
         alter(db, &name, &tokens, at, run)?
@@ -71,6 +83,22 @@ pub fn define<T>(
         });
     }
     Ok(result)
+}
+
+/// Refuses the name of a new index or a renamed table if it differs from an existing name only in case.
+fn check_new_name(db: &Context<'_>, tokens: &Tokens<'_>) -> Result<(), Error> {
+    let is_rename = tokens.at(0).is("alter") && tokens.matches(tokens.len().saturating_sub(3), "rename to");
+    let mut at = 0;
+    if skip(tokens, &mut at, "create index") || skip(tokens, &mut at, "create unique index") {
+        skip(tokens, &mut at, "if not exists");
+    } else if is_rename {
+        at = tokens.len() - 1;
+    } else {
+        return Ok(());
+    }
+
+    let name = Name::parse(tokens, &mut at)?;
+    name.find(db)?.map_or(Ok(()), |object| name.check_case(&object))
 }
 
 /// Fails if the query of a `CREATE ... AS` is invalid before the new object exists.

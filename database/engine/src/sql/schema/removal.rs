@@ -15,13 +15,19 @@ pub struct Removal {
     if_exists: bool,
     restart_identity: bool,
     cascade: bool,
+    postgres: bool,
 }
 
 impl Removal {
-    /// Returns `None` for any other statement.
-    pub fn parse(sql: &str) -> Result<Option<Self>, Error> {
+    /// Returns `None` for any other statement. In SQLite's dialect, it reads only `DROP TABLE`, because
+    /// dropping a view or an index loses no rows.
+    pub fn parse(sql: &str, postgres: bool) -> Result<Option<Self>, Error> {
         let tokens = &Tokens::new(sql)?;
-        let mut removal = Self::default();
+        if !postgres && !tokens.matches(0, "drop table") {
+            return Ok(None);
+        }
+
+        let mut removal = Self { postgres, ..Self::default() };
         let mut at = 0;
         if skip(tokens, &mut at, "truncate") {
             skip(tokens, &mut at, "table");
@@ -87,7 +93,7 @@ impl Removal {
                     format!("expected {kind} {name}, but found {} {name}", object.kind),
                 ));
             }
-            if self.if_exists {
+            if self.if_exists && self.postgres {
                 wanted.check_case(&object)?;
             }
             if !objects.contains(&object) {
