@@ -41,8 +41,8 @@ def changes(api, table="t"):
         ("update or replace t set email = 'a' where id = 2", [("delete", 1), ("update", 2)]),
         ("insert or ignore into t values (3, 'a', 'z', 0)", []),
         (
-            "create trigger copy after insert on log begin replace into t values (3, new.line, 'z', 0); end;"
-            "insert into log values ('a')",
+            """create trigger copy after insert on log begin replace into t values (3, new.line, 'z', 0); end;
+            insert into log values ('a')""",
             [("delete", 1), ("insert", 3)],
         ),
     ],
