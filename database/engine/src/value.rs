@@ -1,5 +1,6 @@
 //! SQL values.
 
+use crate::numbers;
 use rusqlite::types::{Assign, FromSql, FromSqlResult, ToSql, ValueRef};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -28,7 +29,8 @@ impl Value {
         }
     }
 
-    /// A boolean becomes 0 or 1. An array or object becomes JSON text.
+    /// A boolean becomes 0 or 1. An array or object becomes JSON text, and so does a marked number that
+    /// neither an integer nor a float holds.
     pub fn from_json(json: &Json) -> Self {
         match json {
             Json::Null => Self::Null,
@@ -36,8 +38,11 @@ impl Value {
             Json::Number(number) => {
                 number.as_i64().map(Self::Integer).or(number.as_f64().map(Self::Real)).unwrap_or(Self::Null)
             }
-            Json::String(text) => Self::Text(text.clone()),
-            nested => Self::Text(nested.to_string()),
+            Json::String(text) => match numbers::digits(text) {
+                Some(digits) => numbers::to_value(digits).unwrap_or_else(|| Self::Text(digits.into())),
+                None => Self::Text(text.clone()),
+            },
+            nested => Self::Text(numbers::restore(&nested.to_string()).into_owned()),
         }
     }
 

@@ -1,11 +1,16 @@
-//! Limits on JSON, checked in its text because parsing rounds large integers and fails on deep nesting.
+//! The JSON of documents and graph properties. In memory, its numbers are [protected](numbers::protect).
 
+use crate::Operation;
+use crate::documents::Object;
+use crate::documents::value::{self, Members, Rank};
 use crate::store::require_at_most;
+use serde::Serialize;
 use serde_json::Value as Json;
-use stead_database::Error;
+use std::collections::HashSet;
+use stead_database::{Error, numbers};
 
 /// Leaves room for a request or response around a value, within the parser's limit of 128.
-const MAX_DEPTH: usize = 100;
+pub const MAX_DEPTH: usize = 100;
 
 /// The parts of JSON text that are outside strings.
 fn outside_strings(text: &str) -> impl Iterator<Item = &str> {
@@ -18,24 +23,10 @@ fn outside_strings(text: &str) -> impl Iterator<Item = &str> {
     text.split(is_delimiter).step_by(2)
 }
 
-/// Refuses integers that parsing would round.
-pub fn check_integers(text: &str) -> Result<(), Error> {
-    let is_separator = |c: char| !c.is_ascii_alphanumeric() && !matches!(c, '-' | '+' | '.');
-    let overflows = |token: &&str| {
-        let digits = token.strip_prefix('-').unwrap_or(token);
-        let is_integer = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
-        is_integer && token.parse::<i64>().is_err() && token.parse::<u64>().is_err()
-    };
-    let mut tokens = outside_strings(text).flat_map(|part| part.split(is_separator));
-    tokens.find(overflows).map_or(Ok(()), |integer| {
-        Err(Error::invalid(format!(
-            "the integer {integer:.60} does not fit in 64 bits: write it as a string"
-        )))
-    })
-}
-
+/// Checks the text, because parsing fails on deep nesting.
 fn check_depth(text: &str) -> Result<(), Error> {
-    let (mut depth, mut deepest) = (0_usize, 0);
+    let mut depth = 0_usize;
+    let mut deepest = 0;
     for byte in outside_strings(text).flat_map(str::bytes) {
         match byte {
             b'[' | b'{' => depth += 1,
@@ -47,14 +38,81 @@ fn check_depth(text: &str) -> Result<(), Error> {
     require_at_most(deepest, MAX_DEPTH, "levels of nesting in JSON")
 }
 
+/// Parsing keeps only the last of two members with one name, so a filter would lose a condition.
+fn check_names(json: &str) -> Result<(), Error> {
+    if Rank::of(json) != Rank::Object {
+        return value::elements(json)?.into_iter().try_for_each(check_names);
+    }
+
+    let members = Members::of(json)?;
+    let mut names = HashSet::new();
+    for (name, member) in &members.0 {
+        if !names.insert(name) {
+            return Err(Error::invalid(format!("an object has two members named {name:?}: merge them")));
+        }
+        check_names(member)?;
+    }
+    Ok(())
+}
+
+/// Parses a filter, a patch or properties.
+pub fn parse_object(text: &str) -> Result<Object, Error> {
+    let object =
+        numbers::parse(text).map_err(|error| Error::invalid(format!("expected a JSON object: {error}")))?;
+    check_names(text.trim())?;
+    Ok(object)
+}
+
+/// Protects numbers only in the fields that take any JSON. Elsewhere, a marked number would pass as a string.
+pub fn parse_operation(text: &str) -> Result<Operation, Error> {
+    numbers::check(text).map_err(|error| Error::invalid(error.to_string()))?;
+
+    let mut fields = Object::new();
+    for (name, json) in value::parse::<Members<'_>>(text)?.0 {
+        let field: Json = match name.as_str() {
+            "filter" if json != "null" => parse_object(json)?.into(),
+            "documents" | "patch" | "properties" | "parameters" => value::parse(&numbers::protect(json))?,
+            _ => value::parse(json)?,
+        };
+        if fields.insert(name.clone(), field).is_some() {
+            return Err(Error::invalid(format!("duplicate field `{name}`")));
+        }
+    }
+    serde_json::from_value(fields.into()).map_err(|error| Error::invalid(error.to_string()))
+}
+
+/// The text of a value, with all digits of its numbers.
+pub fn to_text(value: &impl Serialize) -> Result<String, Error> {
+    let text = serde_json::to_string(value).map_err(|error| Error::new("XX000", error.to_string()))?;
+    Ok(numbers::restore(&text).into_owned())
+}
+
 /// The text to store for a value.
 pub fn to_stored(value: impl Into<Json>) -> Result<String, Error> {
-    let text = value.into().to_string();
+    let text = to_text(&value.into())?;
     check_depth(&text).map(|()| text)
 }
 
 /// Parses JSON from a table, which SQL may have written.
 pub fn from_stored(text: &str) -> Result<Json, Error> {
     check_depth(text)?;
-    serde_json::from_str(text).map_err(|error| Error::invalid(format!("invalid stored JSON: {error}")))
+    numbers::parse(text).map_err(|error| Error::invalid(format!("invalid stored JSON: {error}")))
+}
+
+/// Replaces marked numbers with 64-bit numbers, for a node of an earlier release that would show the marks.
+pub fn unmark(value: &mut Json) -> Result<(), Error> {
+    match value {
+        Json::Array(elements) => elements.iter_mut().try_for_each(unmark),
+        Json::Object(members) => members.values_mut().try_for_each(unmark),
+        Json::String(text) => {
+            if let Some(digits) = numbers::digits(text) {
+                let message =
+                    || format!("this node's release would round {digits:.40}: use an upgraded node");
+                let number = numbers::to_value(digits).ok_or_else(|| Error::new("0A000", message()))?;
+                *value = number.to_json();
+            }
+            Ok(())
+        }
+        _ => Ok(()),
+    }
 }

@@ -113,7 +113,7 @@ impl Column {
     fn parse_json(&self, json: &str, kind: Kind, convert: impl Fn(&str) -> Result<Value>) -> Result<Value> {
         match kind {
             _ if json == "null" => Ok(Value::Null),
-            Kind::Any => Ok(json::scalar(json)),
+            Kind::Any => json::scalar(json).map_err(|error| self.error(&error.sqlstate, &error.message)),
             _ if kind == Kind::Json || !json.starts_with('"') => convert(json),
             _ => {
                 let text: String = serde_json::from_str(json).map_err(|error| self.error("22P02", error))?;

@@ -128,9 +128,18 @@ impl Filter<'_> {
 
     /// Whether the filter accepts every row because it contains no condition.
     pub fn is_empty(&self) -> bool {
-        match self {
-            Self::All(filters) => filters.iter().all(Self::is_empty),
-            Self::Any(filters) => filters.iter().any(Self::is_empty),
+        self.is_always(true)
+    }
+
+    fn is_always(&self, result: bool) -> bool {
+        match (self, result) {
+            (Self::All(filters), true) | (Self::Any(filters), false) => {
+                filters.iter().all(|filter| filter.is_always(result))
+            }
+            (Self::All(filters), false) | (Self::Any(filters), true) => {
+                filters.iter().any(|filter| filter.is_always(result))
+            }
+            (Self::Not(filter), _) => filter.is_always(!result),
             _ => false,
         }
     }

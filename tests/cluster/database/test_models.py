@@ -108,17 +108,39 @@ def test_vacuum_keeps_a_search_index_correct(db):
     assert db.sql("select name from sqlite_schema") == [["n"]]
 
 
-def test_integers_are_exact_or_refused(db, tmp_path):
-    big = 12345678901234567890123
-    exact = {"_id": "a", "n": [2**64 - 1, -(2**63), 1e30], "s": ["\\", f'" {big} ', "[" * 200]}
-    db.command("doc", "put", "c", stdin=json.dumps(exact))
-    file = tmp_path / "big.json"
-    file.write_text(json.dumps({"s": "\\", "n": big}))
-    for command, argument in [("put", str(file)), ("find", file.read_text())]:
-        done = db.node.run("doc", command, db.name, "c", argument, check=False)
-        assert done.returncode != 0 and f"{big} does not fit in 64 bits" in done.stderr
-    assert "64 bits" in db.refused({"op": "graph.node", "id": "a", "properties": {"n": -(2**63) - 1}})
-    assert json.loads(db.command("doc", "find", "c")) == exact
+@pytest.mark.parametrize("has_index", [False, True])
+def test_numbers_keep_their_digits(db, has_index):
+    numbers = ["-9223372036854775809", "0.1", "0.10000000000000001", "1.10", "12345678901234567.88", "12345678901234567.89",
+               "12345678901234568", "18446744073709551614", "18446744073709551615", "12345678901234567890123", "1E30"]  # fmt: skip
+    lines = [f'{{"_id":"{99 - rank}","n":{number},"s":"\\" {number} "}}\n' for rank, number in enumerate(numbers)]
+    db.command("doc", "put", "c", stdin="".join(lines))
+    if has_index:
+        db.command("doc", "index", "c", "n")
+    assert db.command("doc", "find", "c", "--sort", "n") == "".join(lines)
+    for rank, number in enumerate(numbers):
+        assert db.command("doc", "find", "c", f'{{"n": {number}}}') == lines[rank]
+        assert db.command("doc", "count", "c", f'{{"n": {{"$lt": {number}}}}}') == f"{rank}\n"
+
+    value = '{"m":[12345678901234567.89,2.50]}'
+    db.command("doc", "patch", "c", value, "--filter", '{"n": 1.1}')
+    assert value[1:-1] in db.command("doc", "get", "c", "96", "--json")
+    db.command("graph", "node", "a", "--properties", value)
+    assert value in db.command("graph", "get", "a")
+
+    output = db.command("transaction", "--json", stdin=f'[{{"op": "doc.find", "collection": "c", "filter": {value}}}]')
+    assert value[1:-1] in output
+    for operation in ['"graph.node", "id": 1.10', '"doc.put", "collection": "c", "documents": [{"_id": 1.10}]']:
+        with pytest.raises(AssertionError, match="a string"):
+            db.command("transaction", "--json", stdin=f'[{{"op": {operation}}}]')
+
+
+def test_text_never_becomes_a_number(db):
+    marked = "\ufdd7\ufde91.10"
+    assert "reserved" in db.refused({"op": "doc.put", "collection": "c", "documents": [{"s": marked}]})
+    assert "reserved" in db.refused({"op": "graph.node", "id": marked})
+    assert "reserved" in db.refused({"op": "sql", "sql": f"select '{marked}'"})
+    db.run("doc.put", collection="c", documents=[{"_id": "a", "s": f'"{marked}'}])
+    assert db.run("doc.get", collection="c", id="a")["s"] == f'"{marked}'
 
 
 def test_nesting_is_limited(db):
@@ -198,6 +220,9 @@ FILTERS = [
     ({"home.city": {"$like": "r%"}}, "b"),
     ({"$or": [{"n": 1}, {"_id": {"$gt": "e"}}]}, "af"),
     ({"$nor": [{"n": 1}, {"$and": [{"tags": "x"}]}]}, "cdef"),
+    ({"tags": {"$ne": "x"}}, "cdef"),
+    ({"tags": {"$like": "X"}}, "ab"),
+    ({"home": {"city": "Oslo"}}, "a"),
 ]
 
 
@@ -216,12 +241,17 @@ def test_filters(db):
         nested = {"$or": [nested]}
     for invalid, message in [
         ({"n": {"$regex": "a"}}, "unknown operator"),
-        ({"home": {"city": "Oslo"}}, "cannot compare"),
+        ({"home": {"$gt": {}}}, "no array or object"),
+        ({"home": {"$not": {}}}, "takes operators"),
+        ({"$and": []}, "non-empty"),
+        (None, "give an id or a filter"),
         ({'a"b': 1}, "invalid path"),
         (nested, "levels of nesting"),
     ]:
         assert message in db.refused({"op": "doc.delete", "collection": "things", "filter": invalid})
     assert "give an id or a filter" in db.refused({"op": "doc.delete", "collection": "things"})
+    repeated = db.node.run("doc", "delete", db.name, "things", "--filter", '{"n": 1, "n": 2.5}', check=False)
+    assert "two members" in repeated.stderr
     assert "invalid collection name" in db.refused({"op": "doc.count", "collection": "things; --"})
     assert db.run("doc.count", collection="things") == len(DOCUMENTS)
 
@@ -234,6 +264,7 @@ def test_filters_and_sorting_use_indexes(db):
     assert "SEARCH" not in plan(filter={"home.city": "Oslo"})
     index = db.run("doc.index", collection="things", paths=["home.city"], unique=True)["index"]
     db.run("doc.index", collection="things", paths=["home.City"])
+    db.run("doc.index", collection="things", paths=["home.city"])
     for condition in ["Oslo", {"$gt": "P"}, {"$in": ["Oslo", "Rome"]}]:
         assert f"SEARCH stead_docs_things USING INDEX {index}" in plan(filter={"home.city": condition})
     assert index in plan(sort=["home.city"])
@@ -338,7 +369,7 @@ def test_a_number_in_a_path_is_an_index_or_a_member(db):
     db.run("doc.index", collection="c", paths=["p.0.0"], unique=True)
     assert find(filter={"p.0.0": {"$gte": "x"}}, sort=["p.0.0"]) == ["c", "b", "a"]
     assert find(filter={"p.0": {"$contains": "y"}}) == ["b"]
-    assert "(p.0.0)" in db.run("doc.find", collection="c", filter={"p.0.0": "x"}, explain=True)[0]
+    assert "(p.0.0) (" in " ".join(db.run("doc.find", collection="c", filter={"p.0.0": "x"}, explain=True))
     duplicate = {"op": "doc.put", "collection": "c", "documents": [{"p": [["x"]]}]}
     assert "UNIQUE" in db.refused(duplicate, status=409)
     db.run("search.create", table="stead_docs_c", columns=["doc.p.0.0"])

@@ -159,16 +159,8 @@ def test_reads_and_deletes(node, control, tmp_path, declared, source, index):
         fill(node, control, tmp_path / "t.sqlite", declared, source, index),
         random.Random(declared + source + index),
     )
-    # An index orders the stored text, so it is in the type's order only if all values are canonical.
-    is_ordered = source == "rest" or not index
     for _ in range(25):
         text, sql = random_filter(rng, declared)
-        if (
-            declared == "uuid"
-            and not is_ordered
-            and ("<" in sql.replace("<>", "") or ">" in sql.replace("<>", ""))
-        ):
-            continue
         expected, group = (
             column(control, f"select id from t where {sql} order by id"),
             quote(f"({text})", safe=""),
@@ -190,7 +182,7 @@ def test_reads_and_deletes(node, control, tmp_path, declared, source, index):
             )
             == expected
         ), sql
-    for name, operator in OPERATORS.items() if is_ordered else []:
+    for name, operator in OPERATORS.items():
         text = rng.choice(VALUES[declared])
         is_scalar = declared in (
             "boolean",
@@ -212,10 +204,9 @@ def test_reads_and_deletes(node, control, tmp_path, declared, source, index):
             control,
             f"select id from t where v {operator} '{text}' order by v desc, id limit 3",
         ), (name, text)
-    if is_ordered:
-        assert ids(api.get("t?order=v,id")) == column(
-            control, "select id from t order by v, id"
-        )
+    assert ids(api.get("t?order=v,id")) == column(
+        control, "select id from t order by v, id"
+    )
     counts = [row["count"] for row in api.get("t?select=v,count()")]
     assert sorted(counts) == sorted(
         column(control, "select count(*) from t group by v")

@@ -67,6 +67,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("compose", &["docker-compose"]),
     ("registry", &["docker-registry", "podman", "skopeo"]),
     ("database_docs", &["curl", "psql", "valkey-server"]),
+    ("models_mongodb", &["mongod"]),
     ("deploy", &["minio", "runc", "systemd-analyze"]),
     ("fuse", &["flock", "git"]),
     ("mount_attributes", &["setfacl", "setpriv"]),

@@ -419,6 +419,7 @@ const CONDA: &[(&str, &str)] = &[
     ("ipfs", "kubo=0.40"),
     ("llama-server", "llama.cpp=9222"),
     ("meilisearch", "meilisearch=1.5.1"),
+    ("mongod", "mongodb=8.3.7"),
     ("valkey-server", "valkey-server=9.1.0"),
 ];
 

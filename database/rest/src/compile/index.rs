@@ -51,12 +51,6 @@ impl Lookup<'_> {
                 let spellings: Vec<_> = values.iter().flat_map(uuid_spellings).collect();
                 Some(one_of(&spellings))
             }
-            // A range must agree with the order of an indexed column, or pages would skip rows.
-            (Kind::Canonical(Type::Uuid), _)
-                if is_indexed && matches!(*operator, "<" | "<=" | ">" | ">=") =>
-            {
-                return direct;
-            }
             (Kind::Json, _) if operand.path.is_some() && is_equality && self.is_required => {
                 let scalars: Option<Vec<_>> = values.iter().map(json_scalar).collect();
                 scalars.map(|scalars| one_of(&scalars))

@@ -12,7 +12,7 @@ use crate::execute::{Fields, Node, Output, Shape, Sql};
 use crate::json::{Kind, json_string};
 use crate::query::{Field, Filter, Operand, Query, Test, too_complex};
 use stead_database::sql::glob;
-use stead_database::{Error, Value, quote};
+use stead_database::{Error, Type, Value, quote};
 
 /// A filter can refer to an embedded query repeatedly, so the SQL can be much larger than the request.
 const MAX_STATEMENT_BYTES: usize = 2 << 20;
@@ -274,13 +274,13 @@ impl Builder {
         let mut terms = Vec::new();
         for order in &query.order {
             let operand = &order.operand;
-            let has_spellings = matches!(operand.kind(), Kind::Boolean | Kind::Canonical(_));
+            let cast_hides_index = matches!(operand.kind(), Kind::Boolean | Kind::Canonical(Type::Uuid));
             let mut term = if let Some(index) = order.embedded {
                 let (relation, inner) = embedded(query, index)?;
                 format!("(SELECT {} {})", operand.sorted("t1."), self.related(relation, inner, 0)?)
-            } else if has_spellings && operand.column.index_position.is_some() {
-                // In the order of the index, a page needs no scan.
-                stored(&operand.value("t0."))
+            } else if cast_hides_index && operand.column.index_position.is_some() {
+                // Without a cast, the translator uses the index if the column has only canonical spellings.
+                operand.value("t0.")
             } else {
                 operand.sorted("t0.")
             };

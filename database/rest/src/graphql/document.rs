@@ -2,24 +2,26 @@
 
 use crate::Result;
 use crate::query::{check_depth, too_complex};
+use async_graphql::parser::parse_query;
 use async_graphql::parser::types::{
     Directive, ExecutableDocument, Field, OperationDefinition, OperationType, Selection, SelectionSet,
 };
 use async_graphql::{Name, Positioned, ServerError, Value, Variables};
 use async_graphql_value::Value as Input;
 use std::collections::{HashMap, HashSet};
-use stead_database::Error;
+use stead_database::{Error, numbers};
 
-const MAX_QUERY_BYTES: usize = 64 << 10;
 const MAX_COMPLEXITY: usize = 2000;
 const MAX_ARGUMENT_BYTES: usize = 8 << 20;
 /// The weight of a field inside an introspection list, through which types refer to each other.
 const INTROSPECTION_WEIGHT: usize = 10;
 
 pub struct Document {
-    pub ast: ExecutableDocument,
+    ast: ExecutableDocument,
+    /// The document as written, if `ast` has marked numbers.
+    unmarked_ast: Option<ExecutableDocument>,
     pub operation: OperationDefinition,
-    /// The supplied values and the defaults. Other variables are absent, which differs from null.
+    /// The supplied values and the defaults. Using any other variable is an error.
     pub variables: Variables,
 }
 
@@ -35,8 +37,9 @@ impl Document {
         operation_name: Option<&str>,
         mut variables: Variables,
     ) -> Result<Self, ServerError> {
-        check_text(query).map_err(super::server_error)?;
-        let ast = async_graphql::parser::parse_query(query)?;
+        let protected = super::text::prepare(query).map_err(super::server_error)?;
+        let unmarked_ast = (protected != query).then(|| parse_query(query)).transpose()?;
+        let ast = parse_query(protected)?;
         Budget::check(&ast, &variables).map_err(super::server_error)?;
         let mut operations = ast
             .operations
@@ -60,7 +63,14 @@ impl Document {
                 ));
             }
         }
-        Ok(Self { ast, operation, variables })
+        Ok(Self { ast, unmarked_ast, operation, variables })
+    }
+
+    /// The document and its variables for validation, which would take a marked number for a string.
+    pub fn with_rounded_numbers(&self) -> (ExecutableDocument, Variables) {
+        let mut variables = self.variables.clone();
+        variables.values_mut().for_each(round_numbers);
+        (self.unmarked_ast.as_ref().unwrap_or(&self.ast).clone(), variables)
     }
 
     pub fn is_mutation(&self) -> bool {
@@ -90,6 +100,9 @@ impl Document {
                     }
                 }
                 Selection::Field(Positioned { node: field, .. }) => {
+                    // Without its condition or limit, a field would reach more rows than intended.
+                    field.arguments.iter().try_for_each(|(_, input)| self.resolve(&input.node).map(drop))?;
+
                     let children = &field.selection_set.node;
                     let is_same = |other: &Field| {
                         other.name == field.name
@@ -114,7 +127,8 @@ impl Document {
 
     fn is_included(&self, directives: &[Positioned<Directive>]) -> bool {
         directives.iter().all(|directive| {
-            let condition = directive.node.get_argument("if").and_then(|input| self.resolve(&input.node));
+            let condition =
+                directive.node.get_argument("if").and_then(|input| self.resolve(&input.node).ok());
             let is_true = condition == Some(Value::Boolean(true));
             match directive.node.name.node.as_str() {
                 "skip" => !is_true,
@@ -124,71 +138,32 @@ impl Document {
         })
     }
 
-    /// An argument's value, unless it is absent or null.
+    /// An argument's value, unless it is absent. [`Self::fields`] has checked its variables.
     pub fn argument(&self, field: &Field, name: &str) -> Option<Value> {
-        self.resolve(&field.get_argument(name)?.node).filter(|value| *value != Value::Null)
+        self.resolve(&field.get_argument(name)?.node).ok()
     }
 
-    /// Fails if an argument uses a variable that has no value.
-    pub fn require_variables(&self, field: &Field, name: &str) -> Result<()> {
-        let Some(input) = field.get_argument(name) else {
-            return Ok(());
-        };
-        let check = |variable: Name| match self.variables.contains_key(&variable) {
-            true => Ok(Value::Null),
-            false => Err(Error::invalid(format!("The variable ${variable} in \"{name}\" has no value"))),
-        };
-        input.node.clone().into_const_with(check).map(drop)
-    }
-
-    fn resolve(&self, input: &Input) -> Option<Value> {
-        match input {
-            Input::Variable(name) => self.variables.get(name).cloned(),
-            Input::List(items) => {
-                Some(Value::List(items.iter().map(|item| self.resolve(item).unwrap_or_default()).collect()))
-            }
-            Input::Object(members) => {
-                let members =
-                    members.iter().filter_map(|(name, item)| Some((name.clone(), self.resolve(item)?)));
-                Some(Value::Object(members.collect()))
-            }
-            constant => constant.clone().into_const(),
-        }
+    fn resolve(&self, input: &Input) -> Result<Value> {
+        input.clone().into_const_with(|name| {
+            let missing = || {
+                Error::invalid(format!("The variable ${name} has no value; pass one, or declare a default"))
+            };
+            self.variables.get(&name).cloned().ok_or_else(missing)
+        })
     }
 }
 
-/// Limits size and nesting before the recursive parser runs. Brackets in strings and comments do not count.
-fn check_text(query: &str) -> Result<()> {
-    if query.len() > MAX_QUERY_BYTES {
-        return Err(too_complex("the query exceeds 64 KiB; pass data in variables"));
-    }
-    let (mut rest, mut depth) = (query.as_bytes(), 0_usize);
-    while let [first, tail @ ..] = rest {
-        let after = match first {
-            b'#' => Some(skip_until(tail, &[b"\n", b"\r"], &[]).unwrap_or_default()),
-            b'"' if tail.starts_with(b"\"\"") => skip_until(&tail[2..], &[br#"""""#], &[br#"\""""#]),
-            b'"' => skip_until(tail, &[b"\""], &[br"\\", br#"\""#]),
-            _ => Some(tail),
-        };
-        rest = after.ok_or_else(|| Error::new("42601", "The query has an unterminated string"))?;
-        match first {
-            b'{' | b'[' | b'(' => depth += 1,
-            b'}' | b']' | b')' => depth = depth.saturating_sub(1),
-            _ => {}
+fn round_numbers(value: &mut Value) {
+    match value {
+        Value::List(items) => items.iter_mut().for_each(round_numbers),
+        Value::Object(members) => members.values_mut().for_each(round_numbers),
+        Value::String(text) => {
+            if let Some(number) = numbers::digits(text).and_then(|digits| digits.parse().ok()) {
+                *value = Value::Number(number);
+            }
         }
-        check_depth(depth)?;
+        _ => {}
     }
-    Ok(())
-}
-
-fn skip_until<'t>(mut text: &'t [u8], ends: &[&[u8]], escapes: &[&[u8]]) -> Option<&'t [u8]> {
-    while !text.is_empty() {
-        if let Some(after) = ends.iter().find_map(|end| text.strip_prefix(*end)) {
-            return Some(after);
-        }
-        text = escapes.iter().find_map(|escape| text.strip_prefix(*escape)).unwrap_or(&text[1..]);
-    }
-    None
 }
 
 /// Measures a document with its fragments and variables expanded, which can make it exponentially larger.

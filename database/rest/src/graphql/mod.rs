@@ -5,6 +5,7 @@
 pub mod document;
 mod names;
 mod plan;
+mod text;
 mod types;
 
 pub use types::Types;
@@ -25,7 +26,7 @@ use plan::Planner;
 use serde::Deserialize;
 use serde_json::json;
 use std::sync::Arc;
-use stead_database::Error;
+use stead_database::{Error, numbers};
 
 pub const MAX_BODY_BYTES: usize = 1 << 20;
 const GRAPHQL_RESPONSE: &str = "application/graphql-response+json";
@@ -47,13 +48,17 @@ type Layout = Vec<(String, Option<String>)>;
 
 fn parameters(request: &mut Request) -> Result<Parameters> {
     let parsed = match request.head.method {
-        Method::POST => serde_json::from_slice(&request.body),
+        Method::POST => {
+            let body =
+                str::from_utf8(&request.body).map_err(|_| Error::invalid("The request is not UTF-8"))?;
+            numbers::parse(body)
+        }
         Method::GET => {
             let query = request.take_parameter("query");
             let query = query.ok_or_else(|| Error::invalid("The query parameter is missing"))?;
             let operation_name = request.take_parameter("operationName").filter(|name| !name.is_empty());
             let variables = request.take_parameter("variables").filter(|text| !text.is_empty());
-            let variables = serde_json::from_str(variables.as_deref().unwrap_or("null"));
+            let variables = numbers::parse(variables.as_deref().unwrap_or("null"));
             variables.map(|variables| Parameters { query, operation_name, variables, _extensions: None })
         }
         _ => return Err(message::method_not_allowed(&request.head.method)),
@@ -135,7 +140,7 @@ async fn validate(
     document: &Document,
     operation_name: Option<&str>,
 ) -> Result<Value, Vec<ServerError>> {
-    let mut ast = document.ast.clone();
+    let (mut ast, variables) = document.with_rounded_numbers();
     let operations = match &mut ast.operations {
         DocumentOperations::Single(operation) => vec![operation],
         DocumentOperations::Multiple(operations) => operations.values_mut().collect(),
@@ -156,8 +161,7 @@ async fn validate(
             operation.node.ty = OperationType::Query;
         }
     }
-    let mut request =
-        async_graphql::Request::new("").variables(document.variables.clone()).only_introspection();
+    let mut request = async_graphql::Request::new("").variables(variables).only_introspection();
     request.operation_name = operation_name.map(String::from);
     request.set_parsed_query(ast);
     types.schema.execute(request).await.into_result().map(|response| response.data)

@@ -9,7 +9,7 @@ use crate::message::non_negative;
 use crate::query::{Conflict, Field, Filter, OPERATORS, Operand, Order, Query, Row, Test, Write};
 use crate::{Result, compile, search};
 use async_graphql::{Name, Value};
-use stead_database::Error;
+use stead_database::{Error, numbers};
 
 pub struct Planner<'a> {
     pub catalog: &'a Catalog,
@@ -29,7 +29,7 @@ impl<'a> Planner<'a> {
 
     pub fn step(&self, selected: &Selected<'a>) -> Result<Step> {
         let (table, root) = self.root(selected)?;
-        let argument = |name| self.document.argument(selected.field, name);
+        let argument = |name| self.option(selected, name);
         let objects = || {
             items(&argument("objects").unwrap_or_default())
                 .iter()
@@ -58,8 +58,6 @@ impl<'a> Planner<'a> {
             Root::Update => Write::Update(self.row(table, &argument("set").unwrap_or_default())?),
             Root::Delete => Write::Delete,
         };
-        // Dropping a condition would change more rows than intended.
-        self.document.require_variables(selected.field, "where")?;
         compile::write(&self.query(table, selected)?, write, Some(Shape::List)).map(Step::write)
     }
 
@@ -82,6 +80,7 @@ impl<'a> Planner<'a> {
         let fields = self.children(selected, |name, selected| {
             Ok(match name {
                 "position" => PageField::Position,
+                "truncated" => PageField::Truncated,
                 "changes" => PageField::Changes(self.children(selected, change_field)?),
                 _ => PageField::Constant(format!("{type_name}ChangePage")),
             })
@@ -100,11 +99,13 @@ impl<'a> Planner<'a> {
         }
     }
 
+    /// An argument for which null means the same as its absence.
+    fn option(&self, selected: &Selected, name: &str) -> Option<Value> {
+        self.document.argument(selected.field, name).filter(|value| *value != Value::Null)
+    }
+
     fn number(&self, selected: &Selected, name: &str) -> Result<Option<i64>> {
-        self.document
-            .argument(selected.field, name)
-            .map(|value| non_negative(&value.to_string(), name))
-            .transpose()
+        self.option(selected, name).map(|value| non_negative(&json(&value)?, name)).transpose()
     }
 
     fn children<T>(
@@ -140,7 +141,7 @@ impl<'a> Planner<'a> {
         if let Some(filter) = self.document.argument(selected.field, "where") {
             query.filters.push(self.filter(table, &filter)?);
         }
-        for item in self.document.argument(selected.field, "order_by").iter().flat_map(items) {
+        for item in self.option(selected, "order_by").iter().flat_map(items) {
             for (name, direction) in members(item)?.filter(|(_, direction)| **direction != Value::Null) {
                 let direction = text(direction)?;
                 let found = super::types::DIRECTIONS.into_iter().find(|(name, ..)| *name == direction);
@@ -166,13 +167,31 @@ impl<'a> Planner<'a> {
 
     fn filter(&self, table: usize, filter: &Value) -> Result<Filter<'a>> {
         let Table { columns, relations, .. } = self.table(table);
-        let each = |list| items(list).iter().map(|filter| self.filter(table, filter)).collect::<Result<_>>();
+        if *filter == Value::Null {
+            return Err(Error::invalid("A filter cannot be null; {} matches all rows"));
+        }
+
+        // Clients leave an empty object where they drop an undefined value from their variables.
+        let require_condition = |name: &str, value: &Value| match value {
+            Value::Object(members) if members.is_empty() => {
+                Err(Error::invalid(format!("\"{name}\" has an empty condition; complete it or leave it out")))
+            }
+            _ => Ok(()),
+        };
+        let operand = |name: &str, value: &Value| {
+            require_condition(name, value).and_then(|()| self.filter(table, value))
+        };
+        let each = |name: &str, list: &Value| {
+            items(list).iter().map(|item| operand(name, item)).collect::<Result<Vec<_>>>()
+        };
+
         let filters = members(filter)?.map(|(name, value)| {
             Ok(match (name.as_str(), self.names[table].member(name)) {
-                ("_and", _) => Filter::All(each(value)?),
-                ("_or", _) => Filter::Any(each(value)?),
-                ("_not", _) => self.filter(table, value)?.negate_if(true),
+                ("_and", _) => Filter::All(each("_and", value)?),
+                ("_or", _) => Filter::Any(each("_or", value)?),
+                ("_not", _) => operand("_not", value)?.negate_if(true),
                 (_, Some(Member::Column(index))) => {
+                    require_condition(name.as_str(), value)?;
                     let conditions =
                         members(value)?.map(|(operator, value)| condition(&columns[index], operator, value));
                     Filter::All(conditions.collect::<Result<_>>()?)
@@ -224,7 +243,8 @@ fn sql_value(column: &Column, value: &Value) -> Result<stead_database::Value> {
 }
 
 fn json(value: &Value) -> Result<String> {
-    serde_json::to_string(value).map_err(|error| Error::invalid(error.to_string()))
+    let text = serde_json::to_string(value).map_err(|error| Error::invalid(error.to_string()))?;
+    Ok(numbers::restore(&text).into_owned())
 }
 
 /// GraphQL accepts a single value in place of a list.

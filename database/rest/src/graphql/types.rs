@@ -204,6 +204,7 @@ fn table_types(table: &Table, names: &Names, all_names: &[Names]) -> Vec<Type> {
         let change = fields.into_iter().fold(Object::new(format!("{name}Change")), Object::field);
         let page = Object::new(format!("{name}ChangePage"))
             .field(field("position", TypeRef::named_nn("Int"), []))
+            .field(field("truncated", TypeRef::named_nn("Boolean"), []))
             .field(field("changes", TypeRef::named_nn_list_nn(change.type_name()), []));
         types.extend([change.field(field("row", TypeRef::named(name), [])).into(), page.into()]);
     }

@@ -64,7 +64,7 @@ pub fn condition<'a>(scanner: &mut Scanner, subject: Subject<'a>, in_group: bool
         let filters = scanner.values('{', '}')?.iter().map(|text| build(text)).collect::<Result<_>>()?;
         if all { Filter::All(filters) } else { Filter::Any(filters) }
     } else if operator == "in" {
-        let values = scanner.values('(', ')')?.into_iter().map(|text| candidates(&operand, &text));
+        let values = scanner.values('(', ')')?.into_iter().map(|text| candidates(&operand, &text, true));
         let values = values.collect::<Result<Vec<_>>>()?.concat();
         Filter::Test(operand, Test::In(values))
     } else if in_group {
@@ -98,7 +98,7 @@ fn test(operand: &Operand, operator: &str, text: &str) -> Result<Test> {
             let Some((_, sql)) = OPERATORS.iter().find(|(name, _)| *name == operator) else {
                 return Err(Error::new("PGRST100", format!("The operator \"{operator}\" is not supported")));
             };
-            match candidates(operand, text)? {
+            match candidates(operand, text, matches!(operator, "eq" | "neq"))? {
                 values if values.len() > 1 && operator == "eq" => Test::In(values),
                 values if values.len() > 1 && operator == "neq" => Test::NotIn(values),
                 mut values => Test::Compare(sql, values.swap_remove(0)),
@@ -108,16 +108,20 @@ fn test(operand: &Operand, operator: &str, text: &str) -> Result<Test> {
 }
 
 /// The values that a URL's text can mean, the most likely first. A column without a type can hold both 5 and '5'.
-fn candidates(operand: &Operand, text: &str) -> Result<Vec<Value>> {
+fn candidates(operand: &Operand, text: &str, is_equality: bool) -> Result<Vec<Value>> {
     let value = match operand.kind() {
         // Unlike PostgREST, this accepts a string without its quotes.
         Kind::Json if operand.path.is_some() => match Type::Json.parse(text) {
-            _ if operand.column.declared.is_none() => json::scalar(text),
+            _ if operand.column.declared.is_none() => json::scalar(text)?,
             Ok(json) => json,
             Err(_) => Value::Text(json::json_string(text)),
         },
         Kind::Any => {
-            let number = json::number(text).or_else(|| json::boolean(text));
+            // A number that no row can hold may still equal text, such as a long account number.
+            let number = match json::number(text) {
+                Err(_) if is_equality => None,
+                number => number?.or_else(|| json::boolean(text)),
+            };
             return Ok(number.into_iter().chain([Value::Text(text.into())]).collect());
         }
         Kind::Text if operand.as_text => Value::Text(text.into()),
