@@ -69,17 +69,15 @@ def test_every_kind_of_write_reaches_the_next_get(node):
         assert reader("GET", "k") == expected, commands
 
 
-def test_sql_and_triggers_change_cached_keys(node):
+def test_sql_and_triggers_cannot_change_cached_keys(node):
     database = create(node)
     client = connect(node, database=database)
     assert cached(node, client, "k") is None
     assert client("SET", "k", "old") == "OK" and cached(node, client, "k") == b"old"
-    request(node, database, "UPDATE stead_redis_keys SET value = CAST('sql' AS BLOB)")
-    # A Redis commit must not carry the cache over the SQL commit before it.
-    assert client("SET", "other", "1") == "OK" and cached(node, client, "k") == b"sql"
+
     request(node, database, "CREATE TRIGGER t AFTER INSERT ON stead_redis_keys BEGIN UPDATE stead_redis_keys SET value = new.value; END")
-    assert cached(node, client, "k") == b"sql"
-    assert client("SET", "third", "trigger") == "OK" and client("GET", "k") == b"trigger"
+    assert "changes to stead_redis_" in client.error("SET", "other", "trigger")
+    assert cached(node, client, "k") == b"old"
 
 
 def test_the_cache_keeps_order_expiry_types_and_other_keys(node):
@@ -108,7 +106,7 @@ def test_a_read_never_goes_back_while_others_write(node):
         while not stop.is_set():
             acknowledged[key] = client("INCR", key)
             if key == 0 and acknowledged[key] % 10 == 0:
-                request(node, database, "UPDATE stead_redis_keys SET version = random()")
+                request(node, database, f"PRAGMA user_version = {acknowledged[key]}")
             time.sleep(0.005)
 
     def read():

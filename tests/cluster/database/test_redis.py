@@ -389,13 +389,12 @@ def test_a_fast_clock_hides_keys_but_does_not_delete_them(cluster):
     cluster.settings = SETTINGS
     node = cluster.found()
     assert connect(node)("SET", "session", "v", "EX", DAY) == "OK"
-    # The deletion of this key shows that a sweep has run.
-    marker = "insert into stead_redis_keys (key, type, expires_ms) values (x'00', 'string', 1)"
     restart(node, 30 * DAY)
     client = connect(node)
     wait_for(lambda: int(client("TIME")[0]) > time.time() + 29 * DAY)
     assert client("GET", "session") is None
-    sql(node, "redis", marker)
+    # The deletion of this key shows that a sweep has run.
+    assert client.pipeline([["SET", "marker", 1], ["PEXPIREAT", "marker", 1]]) == ["OK", 1]
     wait_for(lambda: sql(node, "redis", "select 1 from stead_redis_keys where expires_ms = 1") == [])
     restart(node, 0)
     client = connect(node)

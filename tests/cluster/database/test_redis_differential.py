@@ -5,7 +5,19 @@ import random
 import re
 
 import pytest
-from resp import Error, client, content, fields, node, stream_details, valkey  # noqa: F401
+from resp import (  # noqa: F401
+    SETTINGS,
+    Client,
+    Error,
+    client,
+    connect,
+    content,
+    fields,
+    items,
+    node,
+    stream_details,
+    valkey,
+)
 
 # `<x>` is a random value from VALUES, `[x]` is optional, `{x}` repeats, and `a|b` is a choice.
 COMMANDS = """
@@ -384,12 +396,12 @@ def test_encodings(client, valkey):  # noqa: F811
         range(600),
         [f"{n:0200}" for n in range(200)],
     ]
-    for number, items in enumerate(values):
-        pairs = [word for item in items for word in [1, item]]
+    for number, elements in enumerate(values):
+        pairs = [word for item in elements for word in [1, item]]
         writes = [
-            ["set", items[0]],
-            ["rpush", *items],
-            ["sadd", *items],
+            ["set", elements[0]],
+            ["rpush", *elements],
+            ["sadd", *elements],
             ["hset", *pairs[::-1]],
             ["zadd", *pairs],
         ]
@@ -417,3 +429,119 @@ def test_subscriptions(client, valkey, protocol):  # noqa: F811
         return [normalize(server.read()) for _ in range(11)]
 
     assert transcript(client) == transcript(valkey)
+
+
+# Few keys and databases, so that the connections often meet.
+SHARED = {"<k>": ["a", "b", "c"], "<d>": [0, 1, 2], "<c>": ["a1", "a2", "b1"], "<p>": ["a*", "b?"]}
+READS = "get <k>; exists <k> <k>; type <k>; dbsize; pexpiretime <k>"
+WRITES = """set <k> 1; set <k> 1 nx; set <k> 2 xx; mset <k> 1 <k> 1; del <k>; del <k> <k>; getdel <k>; incr <k>; flushdb
+    rpush <k> x; lpop <k>; sadd <k> x; srem <k> x; hset <k> f 1; zadd <k> xx 1 x; sinterstore <k> <k>; copy <k> <k>
+    rename <k> <k>; renamenx <k> <k>; pexpireat <k> 1; pexpireat <k> 4000000000000; persist <k>"""
+ACROSS = "select <d>; move <k> <d>; copy <k> <k> db <d>; copy <k> <k> db <d> replace; flushall; publish <c> plain"
+# In a cluster, these count the subscribers of one node.
+ON_ONE_NODE = "pubsub channels; pubsub numsub <c> <c>; pubsub numpat; eval return(redis.call('publish',ARGV[1],'script')) 0 <c>"
+SUBSCRIPTIONS = "subscribe <c>; subscribe <c>; psubscribe <p>; unsubscribe <c>; punsubscribe <p>; select <d>"
+
+
+def pick(rng, templates):
+    template = rng.choice(re.split("[;\n]", templates))
+    return [rng.choice(SHARED.get(word, [word])) for word in template.split()]
+
+
+def session(rng, is_cluster):
+    """Yields the commands of one connection without end."""
+    local = "" if is_cluster else f";{ON_ONE_NODE}"
+    while True:
+        kind = rng.randrange(4)
+        if kind == 0:
+            yield pick(rng, f"{WRITES};{READS}")
+        elif kind == 1:
+            yield pick(rng, ACROSS + local)
+        elif kind == 2:
+            key = rng.choice(SHARED["<k>"])
+            yield ["set", key, "held", *rng.choice([[], ["nx"]])]
+            yield pick(rng, f"del {key}; rename {key} <k>; move {key} <d>; pexpireat {key} 1; flushdb")
+        else:
+            yield pick(rng, "watch <k>; watch <k> <k>")
+            # A transaction that watches another database may only read.
+            leaves = rng.random() < 0.3
+            if leaves:
+                yield pick(rng, "select <d>")
+            yield pick(rng, f"{READS}; watch <k>; unwatch")
+            yield ["multi"]
+            allowed = READS if leaves else WRITES + local
+            for _ in range(rng.randrange(4)):
+                yield pick(rng, f"{allowed}; publish <c> queued; publish <c> queued")
+            yield ["discard" if rng.random() < 0.1 else "exec"]
+
+
+def received(subscriber):
+    """The messages that precede the reply to a PING."""
+    subscriber.send(["ping"])
+    return list(itertools.takewhile(lambda reply: reply not in ["PONG", [b"pong", b""]], iter(subscriber.read, ...)))
+
+
+def unordered(reply):
+    """Sorts the result of PUBSUB CHANNELS, which is the only list of strings here."""
+    if not isinstance(reply, list):
+        return normalize(reply)
+    return sorted(reply) if all(isinstance(item, bytes) for item in reply) else list(map(unordered, reply))
+
+
+def key_counts(server):
+    return re.findall(rb"db\d+:keys=\d+,expires=\d+", server("info", "keyspace"))
+
+
+def interleave(nodes, valkey, seed, steps):  # noqa: F811
+    """Runs three sessions and two subscribers in one random order on both servers."""
+    rng = random.Random(seed)
+    port = valkey.socket.getpeername()[1]
+    pairs = [(connect(nodes[number % len(nodes)], nodes[0].ready), Client(port)) for number in range(5)]
+    sessions = [(pair, session(rng, len(nodes) > 1)) for pair in pairs[:3]]
+    subscribers = pairs[3:]
+    history = []
+    outcomes = set()
+
+    def run(pair, words):
+        history.append((pairs.index(pair), words))
+        actual, expected = (unordered(server(*words)) for server in pair)
+        assert actual == expected, history[-40:]
+        return actual
+
+    run(pairs[0], ["flushall"])
+    assert [server("hello", 3)[0] for server in subscribers[0]] == ["%", "%"]
+    for _ in range(steps):
+        if rng.random() < 0.05:
+            run(rng.choice(subscribers), pick(rng, SUBSCRIPTIONS))
+        pair, commands = rng.choice(sessions)
+        words = next(commands)
+        reply = run(pair, words)
+
+        if words[0] == "exec":
+            outcomes.add("committed" if isinstance(reply, list) else "aborted")
+        if words[0] in ["exec", "eval", "publish"]:
+            for ours, theirs in subscribers:
+                messages = received(ours)
+                assert messages == received(theirs), history[-40:]
+                outcomes.update(items(message)[0] for message in messages)
+
+    assert outcomes == {"committed", "aborted", b"message", b"pmessage"}
+    assert key_counts(connect(nodes[0])) == key_counts(valkey)
+    for database in SHARED["<d>"]:
+        ours = connect(nodes[-1], nodes[0].ready, database)
+        valkey("select", database)
+        assert [content(ours, key) for key in SHARED["<k>"]] == [content(valkey, key) for key in SHARED["<k>"]]
+    for server in itertools.chain(*pairs):
+        # RESET ends the subscriptions before the next test starts.
+        assert server("reset") == "RESET"
+        server.close()
+
+
+@pytest.mark.parametrize("seed", [1, 2, *(pytest.param(seed, marks=pytest.mark.full) for seed in range(3, 13))])
+def test_connections_in_several_databases(node, valkey, seed):  # noqa: F811
+    interleave([node], valkey, seed, 1500)
+
+
+def test_connections_to_several_nodes(cluster, valkey):  # noqa: F811
+    cluster.settings = SETTINGS
+    interleave(cluster.of(3).nodes, valkey, 1, 700)
