@@ -118,10 +118,13 @@ def test_keys_in_an_imported_spelling(servers, pair, tmp_path):
 
     with connect(address(servers[0], "imported")) as stead:
         both = Pair(stead, pair.postgres)
-        assert_both_fail(both, "insert into t values ('2030-01-31 12:00')", tables=["t"])
+        upsert = "insert into t values ('2030-01-31 12:00') on conflict do nothing"
+        assert_refused(both, upsert, tables=["t"])
+
+        stead.execute("update t set at = at::timestamp; reindex t")
+        same(both, upsert, tables=["t"])
         same(both, "insert into t values ('2030-01-31 13:00')", tables=["t"])
         same(both, "insert into child values ($1)", ["2030-01-31 12:00"], tables=["child"])
-        same(both, "select count(*) from child where at = '2030-01-31 12:00'")
 
 
 def test_extremes_of_equal_values(pair):
@@ -158,6 +161,16 @@ def test_the_last_of_repeated_keys_wins(servers, pair, kind):
     for test, parameters in (("= 'y'", None), ("= $1", ["y"])):
         plan = pair.stead.execute(f"explain query plan select id from t where d ->> 'a' {test}", parameters)
         assert "t_a" in plan.fetchone()[-1]
+
+
+@pytest.mark.parametrize("kind", ["json", "jsonb"])
+def test_a_json_index_from_another_interface_is_used(servers, pair, kind):
+    elsewhere(servers, pair, f"create table t (d {kind})", "create index t_a on t ((d ->> 'a'))")
+    pair.execute("""insert into t values ('{"a": "x"}'), ('{"a": "y"}')""")
+
+    query = "select d ->> 'a' from t where t.d ->> 'a' = 'x'"
+    same(pair, query)
+    assert "t_a" in pair.stead.execute(f"explain query plan {query}").fetchone()[-1]
 
 
 def test_json_keys_and_casts(pair):

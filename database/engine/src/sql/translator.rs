@@ -248,6 +248,12 @@ impl Catalog for Live<'_> {
         Ok(table)
     }
 
+    fn has_native_json_index(&mut self, column: &str, key: &str) -> Result<bool, Error> {
+        let sql = "SELECT 1 FROM main.sqlite_schema WHERE type = 'index' AND instr(sql, '->') \
+            AND NOT instr(sql, 'stead_member(') AND instr(lower(sql), ?1) AND instr(sql, ?2)";
+        Ok(self.connection.prepare_cached(sql)?.exists((column, key))?)
+    }
+
     fn is_canonical(&mut self, table: &Table, column: &TableColumn) -> Result<bool, Error> {
         let label = table.label(column);
         // A temporary table belongs to one connection, so it has no shared result.

@@ -1,7 +1,7 @@
 //! The operators `->` and `->>`, and other conversions of JSON.
 
 use super::typed::Typed;
-use super::{Analyzer, Result, unsupported};
+use super::{Analyzer, Place, Result, lowercase, unsupported};
 use crate::Value;
 use crate::sql::Kind;
 
@@ -28,7 +28,8 @@ impl Typed {
     pub fn is_postgres_member(&self) -> bool {
         let is_own =
             |member: &String| member.starts_with("stead_member(") || member.starts_with("stead_json_source(");
-        self.json.as_ref().is_some_and(is_own)
+        // With a matching index, a lookup in `json` keeps that operator too.
+        self.json.as_ref().is_some_and(is_own) && self.sql.trim_end_matches(')').ends_with("->> '$'")
     }
 }
 
@@ -50,7 +51,7 @@ impl Analyzer<'_> {
 
         // SQLite reformats the value, and takes the first of repeated keys. Other dialects store them even in `jsonb`.
         let is_postgres = self.postgres && document.kind.is_json() && !is_path;
-        let matches_index = self.native_members && is_plain_key(key);
+        let matches_index = is_postgres && is_plain_key(key) && self.has_native_index(&document, key)?;
         let is_native = !is_postgres || !document.declared || matches_index && kind == Kind::Jsonb;
         let member = match is_native {
             true => format!("{} -> {}", document.sql, key.sql),
@@ -71,6 +72,15 @@ impl Analyzer<'_> {
             false => format!("stead_json_source({member})"),
         };
         Ok(Typed { json: is_postgres.then_some(member), ..Typed::new(sql, Kind::Any, false) })
+    }
+
+    /// Whether a lookup must keep SQLite's operator, to use an index from another dialect or an earlier release.
+    fn has_native_index(&mut self, document: &Typed, key: &Typed) -> Result<bool> {
+        if self.place != Place::Statement {
+            return Ok(self.native_members);
+        }
+        let name = document.sql.rsplit('.').next().filter(|_| document.is_column);
+        self.catalog.has_native_json_index(&lowercase(name.unwrap_or_default()), &key.sql)
     }
 
     /// PostgreSQL's `json(x)`, which is a cast. SQLite's would remove spaces.

@@ -12,26 +12,31 @@ fn has_spellings(kind: Kind) -> bool {
 }
 
 impl Analyzer<'_> {
-    /// Makes a converted value collide with an equal key. It takes that key's spelling, if there is one.
+    /// Makes a converted value collide with an equal key, or refuses it. `jsonb` takes that key's spelling.
     pub fn key_value(&mut self, value: Typed, table: &Table, column: &TableColumn) -> Result<Typed> {
         let kind = column.declared.kind;
-        let applies = has_spellings(kind) || self.postgres && kind == Kind::Interval;
+        let applies = kind == Kind::Jsonb || self.postgres && (has_spellings(kind) || kind == Kind::Interval);
         if !applies || self.place != Place::Statement || !table.is_stored() || self.catalog.is_partial() {
             return Ok(value);
         }
         let Some(name) = table.key_table(column)? else {
             return Ok(value);
         };
+        if !matches!(kind, Kind::Jsonb | Kind::Interval) {
+            // Such keys are common, and a search for each row would be too slow. A foreign key fails by itself.
+            if column.primary_key || name == table.name {
+                self.require_one_spelling(table, column)?;
+            }
+            return Ok(value);
+        }
         let Some(keys) = self.catalog.table(None, &name)? else {
             return Ok(value);
         };
 
         let type_name = kind.name();
-        let new = match kind {
-            Kind::Jsonb | Kind::Interval if self.postgres => {
-                self.edit(format!("stead_new_key({}, '{type_name}')", value.sql))
-            }
-            _ => value.sql.clone(),
+        let new = match self.postgres {
+            true => self.edit(format!("stead_new_key({}, '{type_name}')", value.sql)),
+            false => value.sql.clone(),
         };
         let Some(stored) = self.equal_key(&value, kind, &keys)? else {
             return Ok(if new == value.sql { value } else { value.derived(new) });
@@ -42,8 +47,7 @@ impl Analyzer<'_> {
         let label = literal(&table.label(column));
         let sql = match kind {
             Kind::Interval => sql,
-            Kind::Jsonb => format!("stead_keep({sql}, 'jsonb pg_strict', 'any', {label})"),
-            _ => format!("stead_keep({sql}, '{type_name}', '{type_name}', {label})"),
+            _ => format!("stead_keep({sql}, 'jsonb pg_strict', 'any', {label})"),
         };
         Ok(value.derived(self.edit(sql)).with_form(Form::Loose))
     }
@@ -53,7 +57,7 @@ impl Analyzer<'_> {
         let mut queries = Vec::new();
         for column in table.columns.iter().filter(|column| column.declared.kind == kind) {
             // Only PostgreSQL's dialect normalizes `jsonb`.
-            let may_be_canonical = (self.postgres || kind != Kind::Jsonb) && kind != Kind::Interval;
+            let may_be_canonical = self.postgres && kind == Kind::Jsonb;
             if table.key_table(column)?.is_some()
                 && !(may_be_canonical && self.catalog.is_canonical(table, column)?)
             {
@@ -67,29 +71,19 @@ impl Analyzer<'_> {
 
         let new = &value.sql;
         let type_name = kind.name();
-        let mut test = if self.postgres || kind != Kind::Jsonb {
+        let test = if self.postgres {
             format!("stead_sort_key(stead_stored, '{type_name}') = stead_sort_key({new}, '{type_name}')")
         } else {
             format!("stead_stored = pg_cast({new}, 'text', 'jsonb')")
         };
-        if kind.has_date() {
-            // An index can find the candidates: Unix times, and text that an offset moves by at most a day.
-            let day = |shift: &str| format!("date(stead_sort_key({new}, '{type_name}'), '{shift} day')");
-            let range = format!("{} AND coalesce({}, '9999') || 'z'", day("-1"), day("+1"));
-            test = format!("(stead_stored < '0001-' OR stead_stored BETWEEN {range}) AND {test}");
+        // In a key with several columns, the right one of two spellings is unknown. Equal intervals behave
+        // differently in arithmetic, so one cannot replace the other.
+        let mut conflict = "min(stead_stored) <> max(stead_stored)".to_owned();
+        if kind == Kind::Interval {
+            conflict += &format!(" OR min(stead_stored) <> {new}");
         }
-        if kind.has_date() || kind == Kind::Uuid {
-            // Applications store Unix times and binary UUIDs in bulk, which a scan for each row would prevent.
-            test = format!("typeof({new}) = 'text' AND {test}");
-        }
-        // Equal intervals behave differently in arithmetic, so one cannot replace the other.
-        let result = if kind == Kind::Interval {
-            let refusal =
-                "stead_refuse('an interval key must be written like the equal key ' || stead_stored)";
-            format!("iif(stead_stored = {new}, stead_stored, {refusal})")
-        } else {
-            "stead_stored".into()
-        };
+        let refusal = "stead_refuse('an equal key has another spelling: ' || min(stead_stored))";
+        let result = format!("iif({conflict}, {refusal}, min(stead_stored))");
         Ok(Some(format!("SELECT {result} FROM ({}) WHERE {test}", queries.join(" UNION ALL "))))
     }
 
@@ -101,16 +95,27 @@ impl Analyzer<'_> {
                     table.columns.iter().find(|column| column.name.eq_ignore_ascii_case(&unquote(name.0)))
                 && has_spellings(column.declared.kind)
                 && table.is_stored()
-                && !self.catalog.is_canonical(table, column)?
             {
-                return Err(unsupported(format!(
-                    "a unique index needs one spelling for each value of {}: convert the column with a cast to \
-                    its type, and write JSON numbers without trailing zeros",
-                    table.label(column)
-                )));
+                self.require_one_spelling(table, column)?;
             }
         }
         Ok(())
+    }
+
+    fn require_one_spelling(&mut self, table: &Table, column: &TableColumn) -> Result<()> {
+        if self.catalog.is_canonical(table, column)? {
+            return Ok(());
+        }
+        let target = quote(&table.name);
+        let name = quote(&column.name);
+        let kind = column.declared.kind;
+        let zeros = if kind == Kind::Jsonb { "remove trailing zeros from its numbers, and " } else { "" };
+        Err(unsupported(format!(
+            "the key {} has values in other spellings, so it cannot detect duplicates: {zeros}run \
+            UPDATE {target} SET {name} = {name}::{}; REINDEX {target}",
+            table.label(column),
+            kind.name()
+        )))
     }
 
     /// A term of an index. In PostgreSQL's dialect, an expression has the form that comparisons use.
