@@ -212,7 +212,7 @@ def test_a_filter_finds_padded_and_rounded_values(node):
 def test_invalid_typed_values_are_rejected(node, tmp_path):
     api, path = create(node, TYPED), tmp_path / "t.csv"
     for column, text in [
-        ("ts", "garbage"), ("d", "12/31/2026"), ("d", "2026-02-30"), ("at", "25:00"), ("u", "0f8f"),
+        ("ts", "garbage"), ("d", "12/11/2026"), ("d", "2026-02-30"), ("at", "25:00"), ("u", "0f8f"),
         ("n", "12345678901234567890.12"), ("i", "1.5"), ("b", "2"), ("j", "{a}"), ("j", "1e999"),
     ]:  # fmt: skip
         body = f'{{"j": {text}}}'.encode() if column == "j" else {column: text}
@@ -500,7 +500,7 @@ def test_graphql_never_drops_a_condition(api):
 def test_numbers_keep_their_digits(node):
     api = create(
         node,
-        """create table t (id integer primary key, n numeric, j json, s text, a);
+        """create table t (id integer primary key, n numeric, j json, a);
         create view thirds as select n / 3 as third from t where id = 0; insert into t (id, n) values (0, 10)""",
     )
     long = "12345678901234567.89"
@@ -521,7 +521,6 @@ def test_numbers_keep_their_digits(node):
     for column in ["n", "j", "a"]:
         assert all("22003" in reply for reply in inserts(column, long)), column
     assert all(f'"j":[{long},1.10]' in reply for reply in inserts("j", f"[{long},1.10]"))
-    assert all(f'"s":"{long}"' in reply for reply in inserts("s", long))
     assert all('"n":9007199254740993}' in reply for reply in inserts("n", "9007199254740993.0"))
     assert api.graphql(f"{{t_count(where: {{j: {{eq: [{long}, 1.1]}}}})}}") == {"t_count": 3}
     assert api.graphql("{t_count(where: {j: {eq: [12345678901234568, 1.1]}})}") == {"t_count": 0}

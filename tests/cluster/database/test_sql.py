@@ -179,7 +179,7 @@ def test_parameters_take_the_type_of_their_column(api, db):
 
     async def scenario(pg):
         row = await pg.fetchrow(
-            "select z + $1, d + $2, avg(m) / 3, z - d from t where b = $3",
+            "select z + $1, d + $2, (select avg(m) / 3 from t), z - d from t where b = $3",
             timedelta(hours=1),
             1,
             True,
@@ -279,8 +279,6 @@ def test_indexes_are_used(api, db):
     api("""create table t (id integer primary key, m numeric(8, 2), d date, z timestamptz, u uuid, s text, j jsonb);
         create index m on t (m); create index d on t (d); create index z on t (z); create index u on t (u);
         create index s on t (s); create index j on t (j ->> 'name'); create index twice on t (m * 2)""")
-    # The dialects disagree about repeated keys, so each needs its own index.
-    db.execute("create index port_j on t ((j ->> 'name'))")
     for test in [
         "id = 2 * 3",
         "m > 10::numeric / 3",

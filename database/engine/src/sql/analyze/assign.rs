@@ -60,7 +60,7 @@ impl Analyzer<'_> {
     }
 
     fn convert_explicitly(&mut self, value: Typed, to: Declared, name: &str) -> Result<Typed> {
-        let reads_source = value.is_postgres_member();
+        let reads_source = value.json.as_ref().is_some_and(|member| member.starts_with("stead_"));
         let value = if reads_source || to.kind == Kind::Text || to.kind.is_json() || to.kind.is_numeric() {
             self.json_text(value)
         } else {
@@ -95,26 +95,11 @@ impl Analyzer<'_> {
 
     /// The value to store in a column.
     pub fn assign(&mut self, value: Typed, table: &Table, column: &TableColumn) -> Result<Typed> {
+        let may_overflow = value.may_overflow;
         let value = self.convert_for_column(value, table, column)?;
         let value = self.reject_null_id(value, table, column);
-        let value = self.without_overflow(value);
+        let value = if may_overflow { self.without_overflow(value) } else { value };
         self.key_value(value, table, column)
-    }
-
-    /// A definition keeps SQLite's integer operators, so that other programs can run it. They
-    /// overflow to a float. `abs` of the smallest integer fails with "integer overflow" in plain SQLite.
-    fn without_overflow(&mut self, value: Typed) -> Typed {
-        let sql = &value.sql;
-        if self.place != Place::Definition || !value.kind.is_integer() || !value.declared {
-            return value;
-        }
-        let is_checked = sql.starts_with("stead_assign(") || sql.starts_with("iif(typeof(");
-        if is_checked || ![" + ", " - ", " * "].iter().any(|operator| sql.contains(operator)) {
-            return value;
-        }
-
-        let sql = format!("iif(typeof({sql}) = 'real', abs({}), {sql})", i64::MIN);
-        value.derived(self.edit(sql))
     }
 
     /// Like [`Self::assign`], but the value keeps its spelling even if an equal key has another.

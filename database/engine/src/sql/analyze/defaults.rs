@@ -82,7 +82,7 @@ impl Analyzer<'_> {
         }
         let value = self.operand(expr)?;
         match column {
-            // The row's own key would give the value its old spelling again.
+            // The conversion must work on a key that refuses other writes.
             Some(column) if is_cast_of(expr, column) => self.convert_for_column(value, table, column),
             Some(column) => self.assign(value, table, column),
             None => Ok(self.plain(value)),

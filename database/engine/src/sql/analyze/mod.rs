@@ -22,6 +22,7 @@ mod numbers;
 mod offsets;
 mod operators;
 mod ordering;
+mod overflow;
 mod overrides;
 mod patterns;
 mod precedence;
@@ -100,6 +101,9 @@ struct Analyzer<'a> {
     guard: Option<Guard>,
     /// Whether the analysis has reached an `UPDATE`, or the `DO UPDATE` of an upsert.
     is_update: bool,
+    in_trigger: bool,
+    /// Counts the expressions that [may overflow](typed::Typed::may_overflow).
+    overflows: usize,
     /// The source text of the outermost result columns, which is SQLite's name for them.
     item_texts: Vec<&'a str>,
     parameters: Vec<Declared>,
@@ -260,6 +264,8 @@ impl<'a> Analyzer<'a> {
             reads: Vec::new(),
             guard: None,
             is_update: false,
+            in_trigger: false,
+            overflows: 0,
             item_texts: Vec::new(),
             parameters: dialect.parameters.clone(),
             edits: 0,

@@ -55,6 +55,8 @@ pub struct Typed {
     pub not_null: bool,
     /// Whether its scale depends on a `numeric` column that has none, and so drops trailing zeros.
     pub lost_scale: bool,
+    /// Whether it is an integer that SQLite's own operators may have turned into a float.
+    pub may_overflow: bool,
     /// Whether it is a table's column, which has an affinity and may have an index.
     pub is_column: bool,
     /// The value of a literal. A decimal is text.

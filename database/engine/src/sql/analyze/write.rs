@@ -218,6 +218,7 @@ impl Analyzer<'_> {
 
     pub fn trigger_command(&mut self, command: &TriggerCmd<'_>) -> Result<String> {
         let scopes = self.scopes.len();
+        self.in_trigger = true;
         self.reads.clear();
         let mut sql = match command {
             TriggerCmd::Select(select) => self.select(select, false)?.sql,

@@ -30,7 +30,8 @@ fn still_needed(dependent: &Object) -> Error {
     let Object { kind, name, .. } = dependent;
     let message = format!(
         "cannot drop an object that {kind} {name} depends on: drop that {kind} first. To rebuild a table \
-         and keep its dependents, run PRAGMA foreign_keys = off before BEGIN"
+         and keep its dependents, run PRAGMA foreign_keys = off and PRAGMA legacy_alter_table = on \
+         before BEGIN"
     );
     Error::new("2BP01", message)
 }
