@@ -107,6 +107,10 @@ def test_a_query_never_divides_a_rollup(rolled):
         assert rolled.transaction(query | options)[0][0]["points"][0][1] == 3
     assert rolled.transaction(query | {"from": iso(OLD + 1801)}) == [[]]
 
+    age = f"{int(time.time()) - OLD - 600}s"
+    for options in [{"from": age}, {"to": age}, {"from": age, "every": "1h"}]:
+        assert rolled.transaction(query | options)[0][0]["points"][0][1] == 3
+
 
 def test_prometheus_is_told_about_rollups(rolled, tmp_path):
     url = f"{rolled.node.ready['endpoints']['timeseries']}/api/v1/prom/read?db={rolled.name}"

@@ -109,9 +109,10 @@ impl SeriesQuery {
                 continue;
             };
             let (id, key): (i64, (String, _)) = (series.get(0)?, (series.get(1)?, tags));
-            if aggregate.is_some() {
-                require_whole_rollups(db, id, (first, last), bucket)?;
-            }
+            let (first, last) = match aggregate {
+                Some(_) => self.whole_rollups(db, id, (first, last), bucket)?,
+                None => (first, last),
+            };
 
             let mut buckets = groups.remove(&key).unwrap_or_default();
             let is_new = buckets.is_empty();
@@ -166,31 +167,40 @@ impl SeriesQuery {
         tags.retain(|name, _| self.group_by.as_ref().is_none_or(|names| names.contains(name)));
         Ok(matches.then_some(tags))
     }
-}
 
-/// Fails if the range or a bucket includes only a part of a rollup, whose points cannot be told apart.
-fn require_whole_rollups(
-    db: &Store<'_>,
-    series: i64,
-    (first, last): (i64, i64),
-    bucket: &dyn Fn(i64) -> i64,
-) -> Result<(), Error> {
-    let mut select = db.prepare_cached(OVERLAPPING_ROLLUPS)?;
-    for period in select.query_map((series, first, last), |row| row.try_into())? {
-        let (start, end): (i64, i64) = period?;
-        let (subject, advice) = if start < first || last < end {
-            ("the range", "start and end it at multiples of the rollup's width")
-        } else if bucket(start) != bucket(end) {
-            ("a time bucket", "use a multiple of the rollup's width")
-        } else {
-            continue;
-        };
+    /// Returns a range that includes only whole rollups of a series, because their points cannot be told apart.
+    ///
+    /// An age hardly ever falls between two rollups, so it moves outwards. A time or bucket that divides one fails.
+    fn whole_rollups(
+        &self,
+        db: &Store<'_>,
+        series: i64,
+        (first, last): (i64, i64),
+        bucket: &dyn Fn(i64) -> i64,
+    ) -> Result<(i64, i64), Error> {
+        let is_age =
+            |bound: &Option<String>| bound.as_deref().is_some_and(|text| times::duration(text).is_ok());
+        let mut select = db.prepare_cached(OVERLAPPING_ROLLUPS)?;
+        let mut range = (first, last);
 
-        return Err(Error::invalid(format!(
-            "{subject} divides the rollup of the points from {} to {}; {advice}",
-            times::format(start),
-            times::format(end)
-        )));
+        for period in select.query_map((series, first, last), |row| row.try_into())? {
+            let (start, end): (i64, i64) = period?;
+            let is_divided = (start < first && !is_age(&self.from)) || (last < end && !is_age(&self.to));
+            let (subject, advice) = if is_divided {
+                ("the range", "start and end it at multiples of the rollup's width")
+            } else if bucket(start) != bucket(end) {
+                ("a time bucket", "use a multiple of the rollup's width")
+            } else {
+                range = (range.0.min(start), range.1.max(end));
+                continue;
+            };
+
+            return Err(Error::invalid(format!(
+                "{subject} divides the rollup of the points from {} to {}; {advice}",
+                times::format(start),
+                times::format(end)
+            )));
+        }
+        Ok(range)
     }
-    Ok(())
 }
