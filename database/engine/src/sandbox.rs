@@ -55,30 +55,47 @@ pub fn authorize(context: &AuthContext<'_>, fixed: bool) -> Authorization {
 #[derive(Default)]
 pub struct RedisTables {
     is_writable: AtomicBool,
+    /// The session has dropped one of the tables, which SQLite also authorizes as a deletion of rows.
+    may_delete: AtomicBool,
 }
 
 impl RedisTables {
-    pub fn refuses(&self, context: &AuthContext<'_>) -> bool {
-        let is_ours = |name: &str| name.starts_with("stead_redis_");
-        let is_main = context.database_name == Some("main");
+    const PREFIX: &str = "stead_redis_";
+    const NAMES: &str =
+        "consumers functions groups keys libraries limit lists members pending rank_nodes rank_roots streams";
 
+    fn contains(database: Option<&str>, table: &str) -> bool {
+        let is_listed = |name: &str| Self::NAMES.split(' ').any(|listed| listed == name);
+        database == Some("main") && table.strip_prefix(Self::PREFIX).is_some_and(is_listed)
+    }
+
+    pub fn refuses(&self, context: &AuthContext<'_>) -> bool {
+        let is_ours = |table: &str| Self::contains(context.database_name, table);
         let changes = match context.action {
-            // The session restores a dump, or removes the tables, which also deletes their rows.
-            AuthAction::CreateTable { table_name } | AuthAction::DropTable { table_name } => {
-                self.is_writable.fetch_or(is_main && is_ours(table_name), Ordering::Relaxed);
+            AuthAction::DropTable { table_name } => {
+                self.may_delete.fetch_or(is_ours(table_name), Ordering::Relaxed);
                 false
             }
-            AuthAction::Insert { table_name }
-            | AuthAction::Update { table_name, .. }
-            | AuthAction::Delete { table_name } => is_main && is_ours(table_name),
+            AuthAction::Delete { table_name } => is_ours(table_name),
+            AuthAction::Insert { table_name } | AuthAction::Update { table_name, .. } => is_ours(table_name),
             AuthAction::AlterTable { database_name, table_name } => {
-                database_name == "main" && is_ours(table_name)
+                Self::contains(Some(database_name), table_name)
             }
             _ => false,
         };
+        if !changes {
+            return false;
+        }
 
         // A user's trigger may not change them either when a Redis command fires it.
-        changes && !(self.is_writable.load(Ordering::Relaxed) && context.accessor.is_none_or(is_ours))
+        if context.accessor.is_some_and(|trigger| !trigger.starts_with(Self::PREFIX)) {
+            return true;
+        }
+
+        // With a size limit, the deletion fires a trigger that updates the count.
+        let is_deletion = matches!(context.action, AuthAction::Delete { .. }) || context.accessor.is_some();
+        !(self.is_writable.load(Ordering::Relaxed)
+            || (is_deletion && self.may_delete.load(Ordering::Relaxed)))
     }
 }
 

@@ -54,7 +54,7 @@ impl Request {
                 reply
             }
             Self::Versions(keys) if store.waiter.borrow().is_none() => {
-                keys.iter().map(|key| missing_keys::watch(store, key)).collect()
+                keys.iter().map(|key| missing_keys::watch(store, key, writes)).collect()
             }
             Self::Versions(keys) => match waiters::poll(store, keys)? {
                 Some(reply) => Ok(reply),
@@ -111,17 +111,12 @@ pub struct Job {
     pub writes: bool,
     /// Whether the job needs a batch of its own, because its last batch failed.
     pub alone: bool,
+    /// Whether the server is known to have no other database, so that a script may run FLUSHALL.
+    #[serde(default)]
+    pub is_only_database: bool,
     /// Set for a blocking command. A job without requests gives up the waiter's place.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiter: Option<Waiter>,
-}
-
-impl Job {
-    /// Whether it needs the write lock, which [WATCH](missing_keys::watch) also does.
-    pub fn locks(&self) -> bool {
-        let is_watch = |request: &Request| matches!(request, Request::Versions(_));
-        self.writes || (self.waiter.is_none() && self.requests.iter().any(is_watch))
-    }
 }
 
 /// The replies to a job's first requests. The others did not run, and the connection submits them again.
@@ -149,17 +144,18 @@ impl Procedure for Batch {
     type Output = Vec<Outcome>;
 
     fn writes(&self) -> bool {
-        self.jobs.iter().any(Job::locks)
+        self.jobs.iter().any(|job| job.writes)
     }
 
     fn run(&self, db: &Context<'_>) -> std::result::Result<Vec<Outcome>, Error> {
         let origin = Origin { database: self.database, number: self.number };
-        let store = Store::new(db, origin, self.jobs.iter().any(|job| job.writes))?;
+        let store = Store::new(db, origin, self.writes())?;
         let end = store.clock.instant() + BATCH_TIME;
         let (mut outcomes, mut size) = (Vec::with_capacity(self.jobs.len()), 0);
         for job in &self.jobs {
             let mut outcome = Outcome::default();
             store.writable.set(job.writes);
+            store.is_only_database.set(job.is_only_database);
             store.waiter.replace(job.waiter.clone());
             if job.requests.is_empty() {
                 waiters::leave(&store);

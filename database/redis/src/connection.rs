@@ -12,7 +12,7 @@ use crate::pubsub::Subscriber;
 use crate::reply::{Fault, Reply, Result, fail};
 use crate::waiters::Waiter;
 use crate::watch::Watches;
-use crate::{MAX_MESSAGE_BYTES, Server, transfer};
+use crate::{MAX_MESSAGE_BYTES, Server, numbered, transfer};
 use bytes::BytesMut;
 use std::collections::VecDeque;
 use std::io;
@@ -209,6 +209,10 @@ impl Connection {
                     self.drain().await?;
                     Some(Box::pin(self.transfer(command.name, words)).await)
                 }
+                Ok(Some((words, command))) if command.name == "flushall" => {
+                    self.drain().await?;
+                    Some(Box::pin(self.flush_all(&words)).await)
+                }
                 Ok(Some((words, command))) if command.name == "function" => {
                     self.drain().await?;
                     match Box::pin(self.check_function_command(&words)).await {
@@ -297,6 +301,11 @@ impl Connection {
         Binding { session, dispatcher }: &Binding,
         mut requests: &[(Request, bool)],
     ) -> Result<Vec<Reply>> {
+        let mut is_only_database = numbered::number(session.database()).is_none();
+        if !is_only_database && requests.iter().any(|(request, _)| numbered::may_flush_all(request)) {
+            is_only_database = Box::pin(self.has_one_database()).await?;
+        }
+
         let mut alone = false;
         loop {
             // The primary refuses each write of a job that was not authorized to write.
@@ -308,6 +317,7 @@ impl Connection {
                 requests: requests.iter().map(|(request, _)| request.clone()).collect(),
                 writes,
                 alone,
+                is_only_database,
                 waiter: self.waiter.clone(),
             };
             match dispatcher.submit(job).await {

@@ -37,7 +37,7 @@ pub const COMMANDS: &[Command] = {
         ("subscribe", -2, Refused), ("psubscribe", -2, Refused), ("unsubscribe", -1, Refused),
         ("punsubscribe", -1, Refused), ("publish", 3, Queued), ("pubsub", -2, Queued), ("script", -2, Queued),
         ("ping", -1, Queued), ("echo", 2, Queued), ("client", -2, Queued), ("info", -1, Queued), ("config", -2, Queued),
-        ("command", -1, Queued), ("flushall", -1, Refused),
+        ("command", -1, Queued),
     ]
 };
 
@@ -113,7 +113,6 @@ impl Connection {
             "watch" if self.state.transaction.is_some() => return fail("WATCH inside MULTI is not allowed"),
             "watch" => self.watch(args.rest()).await?,
             "unwatch" => self.state.watches = Watches::default(),
-            "flushall" => Box::pin(self.flush_all(args)).await?,
             "publish" => {
                 let (message, session) =
                     (Message::new(args.bytes()?, args.bytes()?)?, self.bind().await?.session);
@@ -259,6 +258,11 @@ impl Connection {
             let command = commands::find(&words)?.0;
             if command.name == "function" {
                 Box::pin(self.check_function_command(&words)).await?;
+            } else if command.name == "flushall" {
+                if !Box::pin(self.has_one_database()).await? {
+                    return Err(Fault::Reply(format!("EXECABORT {}", numbered::FLUSH_ALL_REFUSED)));
+                }
+                words[0] = "flushdb".into();
             }
             writes |= command.access != Access::Read;
             // The primary answers NOSCRIPT for a digest that stays unresolved.

@@ -116,7 +116,7 @@ impl Dispatcher {
     /// Queues a job that the caller has authorized. It runs even if the result is dropped.
     pub fn submit(&self, job: Job) -> impl Future<Output = Result<Outcome, Error>> + use<> {
         let (responder, response) = oneshot::channel();
-        _ = if job.locks() { &self.writes } else { &self.reads }.send((job, responder));
+        _ = if job.writes { &self.writes } else { &self.reads }.send((job, responder));
         async {
             let stopped = |_| Err(Error::new("08007", "the worker has stopped"));
             response.await.unwrap_or_else(stopped)

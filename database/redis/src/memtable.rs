@@ -36,6 +36,7 @@ pub async fn write(host: &Host, session: &mut Session, jobs: &[Job]) -> Result<O
         CACHE.lock().commit(changes, version);
 
         let mut missing = primary.missing_keys.lock();
+        missing.last_write = version;
         entries.iter().for_each(|entry| missing.remove(&entry.key));
     };
     let outcome = |job: &Job| Outcome { replies: vec![Reply::Ok; job.requests.len()], ..Outcome::default() };

@@ -15,6 +15,9 @@ const MAX_KEYS: usize = 100_000;
 /// Each primary counts its commits from a random number. A count further away than this is another primary's.
 const MAX_COMMITS: u64 = 1 << 32;
 
+/// The version of a missing key that a concurrent write may have created. EXEC aborts for it.
+pub const UNKNOWN: i64 = 0;
+
 struct Entry {
     version: i64,
     /// The database's version when the key was first watched.
@@ -28,11 +31,19 @@ pub struct MissingKeys {
     /// Longer words, such as most values, need no hashing.
     longest_name: usize,
     issued: u64,
+    /// The database version that the latest write creates. It may not be committed yet.
+    pub last_write: u64,
 }
 
 impl Default for MissingKeys {
     fn default() -> Self {
-        Self { entries: LruCache::new(MAX_KEYS), hasher: RandomState::new(), longest_name: 0, issued: 0 }
+        Self {
+            entries: LruCache::new(MAX_KEYS),
+            hasher: RandomState::new(),
+            longest_name: 0,
+            issued: 0,
+            last_write: 0,
+        }
     }
 }
 
@@ -50,6 +61,11 @@ impl MissingKeys {
         let hash = self.hash(name)?;
         let entry = self.entries.get(&hash)?;
         (now.abs_diff(entry.since) < MAX_COMMITS).then_some(entry.version)
+    }
+
+    /// Whether a write is later than the state `now`. It has not looked for entries that are inserted from here on.
+    fn has_unseen_write(&self, now: u64) -> bool {
+        (1..MAX_COMMITS).contains(&self.last_write.wrapping_sub(now))
     }
 
     fn get_or_insert(&mut self, name: &[u8], now: u64) -> i64 {
@@ -78,11 +94,18 @@ fn database_version(store: &Store) -> u64 {
     store.db.stamp().map_or(0, |stamp| stamp.version)
 }
 
-/// The version for a WATCH. The batch must hold the write lock, so that no uncommitted command has created the key.
-pub fn watch(store: &Store, name: &[u8]) -> Result {
+/// The version for a WATCH. It is never [`UNKNOWN`] in a batch that holds the write lock.
+pub fn watch(store: &Store, name: &[u8], has_lock: bool) -> Result {
+    if let Some(version) = store.find(name)?.version {
+        return Ok(Reply::Integer(version));
+    }
+
     let now = database_version(store);
-    let stored = store.find(name)?.version;
-    Ok(Reply::Integer(stored.unwrap_or_else(|| store.primary.missing_keys.lock().get_or_insert(name, now))))
+    let mut missing = store.primary.missing_keys.lock();
+    Ok(Reply::Integer(match has_lock || !missing.has_unseen_write(now) {
+        true => missing.get_or_insert(name, now),
+        false => missing.get(name, now).unwrap_or(UNKNOWN),
+    }))
 }
 
 pub fn has_changed(store: &Store, Watch(name, watched): &Watch) -> Result<bool> {
@@ -91,9 +114,11 @@ pub fn has_changed(store: &Store, Watch(name, watched): &Watch) -> Result<bool> 
     Ok(stored.or_else(|| store.primary.missing_keys.lock().get(name, now)) != *watched)
 }
 
-/// Follows each write. A command names every key that it creates, but any of its arguments may be one.
+/// Follows each change. A command names every key that it creates, but any of its arguments may be one.
 pub fn remove_created(store: &Store, arguments: &[Bytes]) -> Result<()> {
-    let missing = store.primary.missing_keys.lock();
+    let version = database_version(store) + 1;
+    let mut missing = store.primary.missing_keys.lock();
+    missing.last_write = version;
     let watched: Vec<_> = arguments.iter().filter(|word| missing.contains(word)).collect();
     drop(missing);
 
@@ -119,6 +144,15 @@ mod tests {
         missing.remove(b"lock");
         assert_eq!(missing.get(b"lock", 9), None);
         assert_ne!(missing.get_or_insert(b"lock", 9), first);
+    }
+
+    #[test]
+    fn only_a_later_write_on_this_primary_is_unseen() {
+        let missing = MissingKeys { last_write: 1 << 40, ..MissingKeys::default() };
+        assert!(missing.has_unseen_write((1 << 40) - 1));
+        for now in [7, 1 << 40, (1 << 40) + 1] {
+            assert!(!missing.has_unseen_write(now), "{now}");
+        }
     }
 
     #[test]

@@ -12,6 +12,7 @@ use crate::reply::{Fault, Reply, Result, fail};
 use bytes::Bytes;
 
 pub const COUNT: u8 = 16;
+pub const FLUSH_ALL_REFUSED: &str = "a transaction or script cannot empty several databases; use FLUSHDB";
 
 /// The Stead database that has this number.
 pub fn name(number: u8) -> String {
@@ -36,7 +37,25 @@ fn request(words: &[&'static str]) -> Request {
     Request::Command(words.iter().copied().map(Bytes::from).collect())
 }
 
+/// Whether a script's source or arguments name FLUSHALL. Only then is it worth listing the databases.
+pub fn may_flush_all(request: &Request) -> bool {
+    let names_it = |word: &Bytes| {
+        [b"flushall", b"FLUSHALL"].iter().any(|name| memchr::memmem::find(word, *name).is_some())
+    };
+    let is_such_script = |words: &Words| words[0].eq_ignore_ascii_case(b"eval") && words.iter().any(names_it);
+    match request {
+        Request::Command(words) => is_such_script(words),
+        Request::Transaction(_, commands) => commands.iter().any(is_such_script),
+        Request::Versions(_) => false,
+    }
+}
+
 impl Connection {
+    /// Whether FLUSHALL is the same as FLUSHDB.
+    pub async fn has_one_database(&mut self) -> Result<bool> {
+        Ok(self.server_databases().await?.len() == 1)
+    }
+
     /// The existing databases of the selected one's server, whether or not the client may use them.
     async fn server_databases(&mut self) -> Result<Vec<String>> {
         let session = self.bind().await?.session;
@@ -62,7 +81,8 @@ impl Connection {
     }
 
     /// FLUSHALL. Databases share no transaction, so it checks the rights to all of them before it empties the first.
-    pub async fn flush_all(&mut self, args: &mut Args<'_>) -> Result<()> {
+    pub async fn flush_all(&mut self, words: &Words) -> Result {
+        let mut args = Args::new("flushall", -1, words)?;
         args.optional(|args| args.either("sync", "async"))?;
         args.end()?;
 
@@ -93,7 +113,7 @@ impl Connection {
                 }
             }
         }
-        Ok(())
+        Ok(Reply::Ok)
     }
 
     /// Redis has one set of function libraries for all databases, but here each database stores its own. So

@@ -62,6 +62,8 @@ pub struct Store<'a> {
     pub now_ms: i64,
     /// Whether the current client may write.
     pub writable: Cell<bool>,
+    /// See [`Job::is_only_database`](crate::batch::Job::is_only_database).
+    pub is_only_database: Cell<bool>,
     /// When the scripts of the current request must have finished.
     pub deadline: Cell<Instant>,
     /// The bytes that the current command has loaded into memory.
@@ -105,6 +107,7 @@ impl<'a> Store<'a> {
             waiter: RefCell::default(),
             now_ms: db.now().as_micros() / 1000,
             writable: Cell::new(false),
+            is_only_database: Cell::new(false),
             deadline: Cell::new(clock.instant()),
             clock,
             loaded: Cell::new(0),

@@ -2,6 +2,7 @@
 
 use crate::batch::Request;
 use crate::connection::{Binding, Connection};
+use crate::missing_keys::UNKNOWN;
 use crate::parser::{self, Words};
 use crate::reply::{Fault, Reply, Result, fail};
 use crate::store::{Watch, check_key};
@@ -42,10 +43,11 @@ impl Connection {
         }
 
         let database = self.bind().await?;
-        let reply = self.call_in(&database, Request::Versions(names.to_vec()), false).await?;
-        let Reply::Array(versions) = reply else {
-            return fail("the primary sent an invalid reply");
-        };
+        let mut versions = self.versions(&database, names, false).await?;
+        // The write lock excludes concurrent writes. A read-only client may not take it, so its EXEC aborts.
+        if versions.contains(&Reply::Integer(UNKNOWN)) && database.session.authorize(true).is_ok() {
+            versions = self.versions(&database, names, true).await?;
+        }
 
         let mut keys = Vec::new();
         for (name, version) in names.iter().zip(versions) {
@@ -60,6 +62,13 @@ impl Connection {
         self.state.watches.size = size;
         self.state.watches.groups.push(Group { database, keys });
         Ok(())
+    }
+
+    async fn versions(&mut self, database: &Binding, names: &[Bytes], locks: bool) -> Result<Vec<Reply>> {
+        match self.call_in(database, Request::Versions(names.to_vec()), locks).await? {
+            Reply::Array(versions) => Ok(versions),
+            _ => fail("the primary sent an invalid reply"),
+        }
     }
 
     /// Runs the commands as one transaction in the selected database. Returns nil if a watched key has changed.

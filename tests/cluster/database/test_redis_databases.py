@@ -2,10 +2,12 @@
 
 import time
 
+import psycopg
 import pytest
 from databases import Refused, call, request, sql
 from nodes import wait_for
 from resp import SETTINGS, connect
+from test_postgres import address
 from test_redis_memtable import put
 
 ABORTED = ("*", "-1")
@@ -14,7 +16,7 @@ LIBRARY = "#!lua name=numbers\nredis.register_function('one', function() return 
 
 @pytest.fixture
 def node(cluster):
-    cluster.settings = SETTINGS
+    cluster.settings = '[modules]\nenable = ["postgres", "redis"]\n'
     return cluster.found()
 
 
@@ -46,7 +48,7 @@ def test_flushall_empties_all_numbered_databases_or_none(node):
     everything = ["redis", "redis-1", "redis-15"]
     for key in [granted(node, "redis", "redis-1"), granted(node, *everything, options=["--read-only"])]:
         assert connect(node, key).error("FLUSHALL").startswith("NOPERM")
-    assert commit(numbered[0], "FLUSHALL").startswith("EXECABORT")
+    assert "use FLUSHDB" in commit(numbered[0], "FLUSHALL")
     assert "use FLUSHDB" in numbered[0].error("EVAL", "redis.call('flushall')", 0)
     assert "syntax" in numbered[0].error("FLUSHALL", "NOW")
     assert connect(node, granted(node, "redis-1"), 1)("INFO", "keyspace").split()[2:] == [b"db1:keys=1,expires=0,avg_ttl=0"]
@@ -63,6 +65,14 @@ def test_flushall_empties_all_numbered_databases_or_none(node):
     sql(node, "redis-1", "create trigger keep before delete on stead_redis_keys begin select raise(abort, 'kept'); end")
     error = numbered[0].error("FLUSHALL")
     assert error.startswith("OUTCOMEUNKNOWN") and "redis-1" in error
+
+
+def test_a_transaction_or_script_flushes_a_server_with_one_database(node):
+    node.run("db", "create", "shop")
+    for client in [connect(node), connect(node, database="shop")]:
+        assert client("SET", "k", 1) == "OK" and commit(client, "FLUSHALL") == ["OK"] and client("DBSIZE") == 0
+        assert client("SET", "k", 1) == client("EVAL", "return redis.call('FLUSHALL')", 0) == "OK"
+        assert client("DBSIZE") == 0
 
 
 def test_a_message_reaches_only_keys_that_may_read_its_database(node):
@@ -122,6 +132,28 @@ def test_watch_of_a_missing_key(node):
     assert commit(watcher) == ABORTED
 
 
+def test_watch_does_not_wait_for_an_sql_transaction(node):
+    writer = connect(node)
+    reader = connect(node, granted(node, "redis", options=["--read-only"]))
+    assert writer("INCR", "a") == 1
+    sql(node, "redis", "create table t (n)")
+    assert writer("DEL", "missing") == 0
+
+    with psycopg.connect(address(node, "redis")) as transaction:
+        transaction.execute("insert into t values (1)")
+        for number, client in enumerate([reader, writer]):
+            assert client("WATCH", "a", f"none{number}") == "OK" and commit(client, "GET", "a") == [b"1"]
+    assert sql(node, "redis", "select n from t") == [[1]]
+
+
+def test_writes_to_other_keys_do_not_abort(node):
+    watcher, other = connect(node), connect(node)
+    for number in range(20):
+        other.send(*[["INCR", "busy"]] * 200)
+        assert watcher("WATCH", f"missing{number}") == "OK" and commit(watcher) == [number + 1]
+        assert [other.read() for _ in range(200)][-1] == 200 * (number + 1)
+
+
 def test_exec_refuses_to_write_without_its_guard(node):
     client = connect(node)
     assert client("WATCH", "k") == client("SELECT", 1) == "OK"
@@ -142,10 +174,12 @@ def test_sql_cannot_change_the_keys(node):
         "insert into stead_redis_keys (key, type) values (x'00', 'set')",
         "alter table stead_redis_members rename to members",
         "insert into t values (1)",
+        "create table if not exists stead_redis_keys (x); delete from stead_redis_keys",
     ]:
         with pytest.raises(Refused, match="changes to stead_redis_"):
             request(node, "redis", statement)
 
+    request(node, "redis", "create table stead_redis_notes (n); insert into stead_redis_notes values (1)")
     request(node, "redis", "vacuum")
     assert client("SMEMBERS", "set") == [b"a"]
     request(node, "redis", "drop table t; drop table stead_redis_members")

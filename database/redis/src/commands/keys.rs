@@ -35,7 +35,10 @@ pub const COMMANDS: &[Command] = &[
         Ok([store.now_ms / 1000, store.now_ms % 1000 * 1000].iter().map(i64::to_string).collect())
     }),
     // A connection handles these itself, except in scripts and the transactions that have some.
-    write("flushall", -1, |_, _| fail("FLUSHALL is not allowed in a transaction or script; use FLUSHDB")),
+    write("flushall", -1, |store, args| match store.is_only_database.get() {
+        true => flush(store, args),
+        false => fail(crate::numbered::FLUSH_ALL_REFUSED),
+    }),
     read("ping", 1, |_, _| Ok(Reply::Status("PONG".into()))),
     Command::new("publish", 3, Access::AtomicWrite, publish),
 ];

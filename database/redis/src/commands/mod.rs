@@ -113,8 +113,9 @@ pub fn run(store: &Store, words: &[Bytes]) -> Result {
     }
     let mut work = || {
         crate::limit::admit(store, command, words)?;
+        let changes = store.db.total_changes();
         let reply = (command.handler)(store, &mut args)?;
-        if writes {
+        if writes && store.db.total_changes() != changes {
             crate::missing_keys::remove_created(store, &words[1..])?;
         }
         check_reply_size(reply.size()).map(|()| reply)
