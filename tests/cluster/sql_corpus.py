@@ -66,6 +66,7 @@ WRITES = {
 }
 TABLES = """select oid::regclass::text, lower(relname), relhastriggers from pg_class
     where oid >= 16384 and relkind = 'r' and pg_table_is_visible(oid)"""
+COUNTERS = "select name::text, seq::bigint from sqlite_sequence"
 SEQUENCES = (
     "select seqrelid, seqstart, pg_sequence_last_value(seqrelid) from pg_sequence"
 )
@@ -202,6 +203,7 @@ def step(pair: Pair, sql: str) -> Outcome:
 
     writes = not WRITES.isdisjoint(words)
     sequences = pair.postgres.execute(SEQUENCES).fetchall() if writes else []
+    counters = pair.stead.execute(COUNTERS).fetchall() if sequences else []
     nested = pair.postgres.info.transaction_status != psycopg.pq.TransactionStatus.IDLE
     pair.execute("savepoint corpus" if nested else "begin")
     outcome = classify(pair, sql, writes)
@@ -216,12 +218,16 @@ def step(pair: Pair, sql: str) -> Outcome:
         return outcome
 
     pair.execute("rollback to corpus; release corpus" if nested else "rollback")
-    # A rollback resets neither PostgreSQL's prepared statements nor its sequences.
+    # A rollback resets neither PostgreSQL's prepared statements nor either server's sequences.
     if words[0] == "prepare":
         pair.postgres.execute("deallocate all")
     for oid, start, last in sequences:
         value = start if last is None else last
         pair.postgres.execute(f"select setval({oid}, {value}, {last is not None})")
+    if sequences:
+        pair.stead.execute("delete from sqlite_sequence")
+    for counter in counters:
+        pair.stead.execute("insert into sqlite_sequence values ($1, $2)", counter)
     return outcome
 
 

@@ -9,20 +9,66 @@ use crate::backend::Options;
 use crate::engine::{Engine, Outcome, Work};
 use crate::{Context, Error};
 use parking_lot::Mutex;
-use rusqlite::Connection;
 use rusqlite::hooks::Action;
+use rusqlite::{Connection, TransactionState};
 use std::sync::Arc;
 
-/// The highest inserted rowid of each table. Few transactions insert into many tables.
+/// A connection keeps this many table names between requests, so that an insert allocates nothing.
+const KEPT_NAMES: usize = 16;
+
+/// A summary of the rowids that were inserted into one table. SQLite does not tell which ones it generated.
+#[derive(Clone, Copy)]
+struct Inserts {
+    lowest: i64,
+    highest: i64,
+    count: i64,
+    /// The highest id that is known to continue a sequence, or zero.
+    continued: i64,
+}
+
+impl Inserts {
+    fn one(id: i64) -> Self {
+        Self { lowest: id, highest: id, count: 1, continued: 0 }
+    }
+
+    fn followed_by(self, later: Self) -> Self {
+        let next = self.highest.checked_add(1).filter(|next| (later.lowest..=later.highest).contains(next));
+        Self {
+            lowest: self.lowest.min(later.lowest),
+            highest: self.highest.max(later.highest),
+            count: self.count.saturating_add(later.count),
+            continued: self.continued.max(later.continued).max(next.unwrap_or(0)),
+        }
+    }
+
+    /// A counter that is above every generated id. A high explicit id must not exhaust the sequence.
+    fn counter(self, stored: i64) -> i64 {
+        let may_start_at_counter = self.lowest <= stored.saturating_add(1);
+        let reached = if may_start_at_counter { stored.saturating_add(self.count) } else { 0 };
+        reached.min(self.highest).max(self.continued)
+    }
+}
+
+/// The inserts of each table. Few transactions insert into many tables.
 #[derive(Clone, Default)]
-pub struct Ids(Vec<(String, i64)>);
+pub struct Ids(Vec<(String, Option<Inserts>)>);
 
 impl Ids {
-    fn raise(&mut self, table: &str, id: i64) {
+    fn add(&mut self, table: &str, inserts: Inserts) {
         match self.0.iter_mut().find(|entry| entry.0 == table) {
-            Some(entry) => entry.1 = entry.1.max(id),
-            None => self.0.push((table.into(), id)),
+            Some((_, known)) => *known = Some(known.map_or(inserts, |known| known.followed_by(inserts))),
+            None => self.0.push((table.into(), Some(inserts))),
         }
+    }
+
+    /// Removes all inserts, and passes them to `receive`.
+    fn drain(&mut self, mut receive: impl FnMut(&str, Inserts)) {
+        for (table, inserts) in &mut self.0 {
+            if let Some(inserts) = inserts.take() {
+                receive(table, inserts);
+            }
+        }
+        self.0.truncate(KEPT_NAMES);
     }
 }
 
@@ -30,6 +76,8 @@ impl Ids {
 #[derive(Default)]
 pub struct Uncommitted {
     ids: Ids,
+    /// Those of the tables that the open transaction has dropped or restarted. They count again if it fails.
+    restarted: Ids,
     /// The open transaction may have returned to a savepoint.
     is_undone: bool,
 }
@@ -38,7 +86,7 @@ pub struct Uncommitted {
 pub fn observe(connection: &mut Connection, inserted: Arc<Mutex<Ids>>) -> rusqlite::Result<()> {
     connection.update_hook(Some(move |action: Action, schema: &str, table: &str, id: i64| {
         if action == Action::SQLITE_INSERT && schema == "main" && !table.starts_with("stead_") {
-            inserted.lock().raise(table, id);
+            inserted.lock().add(table, Inserts::one(id));
         }
     }))
 }
@@ -50,26 +98,55 @@ pub fn note_rollback(db: &Context<'_>) {
     }
 }
 
+/// Call this after `DROP` and `TRUNCATE`, which delete the counter of a table that starts again.
+pub fn note_removal(db: &Context<'_>) -> Result<(), Error> {
+    let serials = db.view.lock().primary.as_ref().map(|primary| primary.serials.clone());
+    let is_writer = db.transaction_state(Some(rusqlite::MAIN_DB))? == TransactionState::Write;
+    let Some(serials) = serials.filter(|_| is_writer) else {
+        return Ok(());
+    };
+
+    let Uncommitted { ids, restarted, .. } = &mut *serials.lock();
+    for (table, inserts) in &mut ids.0 {
+        if stored_counter(db, table)?.is_none()
+            && let Some(inserts) = inserts.take()
+        {
+            restarted.add(table, inserts);
+        }
+    }
+    Ok(())
+}
+
+fn stored_counter(db: &Context<'_>, table: &str) -> Result<Option<i64>, Error> {
+    if !db.table_exists(Some("main"), "sqlite_sequence")? {
+        return Ok(None);
+    }
+    let sql = "SELECT CAST(max(seq) AS INTEGER) FROM main.sqlite_sequence WHERE name = ?1";
+    Ok(db.prepare_cached(sql)?.query_row([table], |row| row.get(0))?)
+}
+
 /// Raises the counters, and forgets the tables that have none.
 fn restore(db: &Context<'_>, ids: Ids) -> Result<Ids, Error> {
     let mut kept = Ids::default();
-    for (table, id) in ids.0 {
+    for (table, inserts) in ids.0 {
         let name = table.as_str();
-        if !db.table_exists(Some("main"), name)? {
+        let exists = db.table_exists(Some("main"), name)?;
+        let Some(inserts) = inserts.filter(|_| exists) else {
             continue;
-        }
+        };
         let (.., is_serial) = db.column_metadata(Some("main"), name, "_rowid_")?;
         if !is_serial {
             continue;
         }
 
-        let create = "INSERT INTO main.sqlite_sequence SELECT ?1, ?2 \
-            WHERE NOT EXISTS (SELECT 1 FROM main.sqlite_sequence WHERE name = ?1)";
-        let raise = "UPDATE main.sqlite_sequence SET seq = ?2 WHERE name = ?1 AND seq < ?2";
-        for sql in [create, raise] {
-            db.prepare_cached(sql)?.execute((name, id))?;
-        }
-        kept.raise(name, id);
+        let stored = stored_counter(db, name)?;
+        let counter = inserts.counter(stored.unwrap_or(0));
+        let sql = match stored {
+            Some(_) => "UPDATE main.sqlite_sequence SET seq = ?2 WHERE name = ?1 AND seq < ?2",
+            None => "INSERT INTO main.sqlite_sequence VALUES (?1, ?2)",
+        };
+        db.prepare_cached(sql)?.execute((name, counter))?;
+        kept.add(name, Inserts { lowest: counter, highest: counter, count: 0, continued: counter });
     }
     Ok(kept)
 }
@@ -91,15 +168,16 @@ impl Engine {
         }
 
         let mut outcome = self.run_request(options, atomic, work);
-        let inserted = std::mem::take(&mut *self.inserted.lock());
-        if outcome.committed {
-            serials.lock().ids.0.clear();
-        } else if outcome.result == Ok(true) && self.in_transaction() {
-            let mut uncommitted = serials.lock();
-            for (table, id) in inserted.0 {
-                uncommitted.ids.raise(&table, id);
+        let is_pending = outcome.result == Ok(true) && self.in_transaction();
+        self.inserted.lock().drain(|table, inserts| {
+            if is_pending {
+                serials.lock().ids.add(table, inserts);
             }
-        } else if outcome.result == Ok(true) {
+        });
+
+        if outcome.committed {
+            *serials.lock() = Uncommitted::default();
+        } else if outcome.result == Ok(true) && !is_pending {
             // The response to a rollback waits for the counters, so they survive a restart.
             self.lock = Some(lock);
             if let Some(restored) = self.restore_ids(options, &serials) {
@@ -113,10 +191,15 @@ impl Engine {
     /// Runs a request that raises the counters, if a rollback may have reset them. The caller has the write lock.
     fn restore_ids(&mut self, options: Options, serials: &Arc<Mutex<Uncommitted>>) -> Option<Outcome> {
         {
-            let mut uncommitted = serials.lock();
-            let is_undone = std::mem::take(&mut uncommitted.is_undone);
+            let Uncommitted { ids, restarted, is_undone } = &mut *serials.lock();
+            let is_undone = std::mem::take(is_undone);
+            let has_written = self.has_written();
+            if !has_written {
+                restarted.drain(|table, inserts| ids.add(table, inserts));
+            }
+
             // A transaction that has written has restored the ids already, or inserted them.
-            if uncommitted.ids.0.is_empty() || self.has_written() && !is_undone {
+            if ids.0.is_empty() || has_written && !is_undone {
                 return None;
             }
         }

@@ -117,11 +117,10 @@ impl Connection {
                 if !self.transaction.has_savepoint {
                     return Err(Error::new("3B001", "the savepoint does not exist"));
                 }
-                let tokens = Tokens::new(&statement.sql)?;
-                let name = tokens.before(tokens.len(), 1).value();
-                self.variables.check_savepoint(&name)?;
                 self.session.execute(&statement.sql, Vec::new()).await?;
                 self.transaction.block = Block::Explicit;
+                let tokens = Tokens::new(&statement.sql)?;
+                let name = tokens.before(tokens.len(), 1).lowercase();
                 Ok(match command {
                     Command::Savepoint => {
                         self.variables.add_savepoint(name);

@@ -105,15 +105,6 @@ impl Variables {
         self.savepoints.clear();
     }
 
-    /// SQLite would take a savepoint whose name differs only in case.
-    pub fn check_savepoint(&self, name: &str) -> Result<(), Error> {
-        if self.savepoints.iter().any(|saved| saved.name != name && saved.name.eq_ignore_ascii_case(name)) {
-            let message = format!("two savepoints named {name:.63} differ only in case; rename one");
-            return Err(Error::new("0A000", message));
-        }
-        Ok(())
-    }
-
     pub fn add_savepoint(&mut self, name: String) {
         self.savepoints.push(Savepoint {
             name,

@@ -28,7 +28,7 @@ POSTGRES = ("--enable", "postgres")
 ENDLESS = "with recursive n(i) as (select 1 union all select i + 1 from n) select count(*) from n"
 NAMES = (f"db{number}" for number in itertools.count())
 SAMPLES = {
-    "integer": -(2**63),
+    "bigint": -(2**63),
     "real": 1.5e-7,
     "text": "tab\t, \"quote\" 'é' \\ \r\n",
     "bytea": b"\x00\xff\\",
@@ -164,7 +164,7 @@ def test_types_round_trip(db, placeholder):
 def test_casts(db):
     sql = r"select '12'::int + 1, 2.6::bigint::text, cast('2030-01-02' as date), E'a\\b\n', '::', (1 + 1)::bool"
     assert rows(db, sql) == [(13, "3", date(2030, 1, 2), "a\\b\n", "::", True)]
-    result = db.execute("select count(*), 1 + 1, t.id::text, 2 as two from t")
+    result = db.execute("select count(*), 1 + 1, t.id::text, 2 as two from t group by 3")
     assert [column.name for column in result.description] == [
         "count",
         "?column?",
@@ -176,7 +176,7 @@ def test_casts(db):
     assert [
         sqlstate(db, f"select {cast}")
         for cast in ("'x'::int", "3000000000::int", "1::money")
-    ] == ["22P02", "22P02", "0A000"]
+    ] == ["22P02", "22003", "0A000"]
 
 
 def test_a_quotient_is_an_exact_decimal(db):

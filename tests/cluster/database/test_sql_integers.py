@@ -1,4 +1,4 @@
-"""Compares integer ranges, serial ids, scales, grouping and quoted names with PostgreSQL."""
+"""Compares integer ranges, serial ids, grouping and quoted names with PostgreSQL."""
 
 # ruff: noqa: F811
 
@@ -123,9 +123,10 @@ def test_keys_have_ranges_and_reject_null(pair, name):
 def test_arithmetic_has_the_width_of_its_operands(pair):
     pair.execute("create table t (s smallint, i integer, b bigint)")
     operands = ["s", "i", "b", "-1", "2", "32767", "2147483647", "2::smallint"]
-    forms = "({} + {}); ({} - {}); ({} * {}); ({} / {}); ({} % {}); coalesce({}, {}); \
-        greatest({}, {}); ({} | {}); (case when s > 0 then {} else {} end); abs({}); (- ({})); \
-        (~ ({})); (select {}); nullif({}, 0)".split(";")
+    forms = [f"({{}} {operator} {{}})" for operator in "+-*/%|"]
+    forms += ["coalesce({}, {})", "greatest({}, {})", "nullif({}, 0)", "abs({})"]
+    forms += ["(case when s > 0 then {} else {} end)", "(- ({}))", "(~ ({}))"]
+    forms += ["(select {})"]
     generator = random.Random(112)
 
     def expression(depth):
@@ -219,27 +220,23 @@ def test_a_plain_integer_key_is_generated_if_it_is_omitted(pair):
     assert run(pair.stead, sql).rows == [[("int8", "2")]]
 
 
-def test_text_of_a_numeric_needs_a_scale(pair):
-    pair.execute(
-        "create table t (n numeric, p numeric(9, 2), s text)",
-        "insert into t values (1.50, 1.5, '')",
-    )
-    for sql in (
-        "select n::text from t",
-        "select 'x' || n * 2 from t",
-        "select concat(sum(n)) from t",
-        "select x::text from (select p as x from t union all select n from t) u",
-        "select n::text from (select * from t) u",
-        "update t set s = coalesce(n, 0)",
-        "insert into t (s) select n from t",
-    ):
-        assert_refused(pair, sql, tables=["t"])
-    for sql in (
-        "select round(n, 2)::text, n::numeric(5, 2)::text, floor(n)::text from t",
-        "select p::text, (case when n > 0 then p end)::text, n / 3 from t",
-        "select avg(n) from t",
-    ):
-        assert_same(pair, sql, exact=True)
+def test_explicit_and_restarted_ids_after_a_rollback(pair):
+    pair.execute("create table t (id serial primary key)")
+    insert = "insert into t default values returning id"
+    restart = "truncate t restart identity"
+    for steps in (
+        ["begin", "insert into t values (2147483647)", "rollback"],
+        ["begin", insert, insert, restart, "savepoint s", "rollback to s", insert, "commit"],
+        ["begin", insert, insert, restart, "rollback"],
+    ):  # fmt: skip
+        for sql in [*steps, insert]:
+            assert agree(pair, sql)
+
+    # An id that follows an explicit one is generated too.
+    pair.stead.execute("begin; insert into t values (100)")
+    shown = pair.stead.execute(insert).fetchone()
+    pair.stead.execute("rollback")
+    assert pair.stead.execute(insert).fetchone() > shown
 
 
 GROUPED = """
@@ -269,6 +266,9 @@ insert into u select a, b, 1 from t group by a
 select * from t group by id
 select t.*, count(x) from t left join u on u.p = t.id group by t.id order by b
 select x from u group by q, p
+select a is null, b notnull from t group by a isnull, b is not null
+select date(at), count(*) from (select timestamp '2030-01-31 12:00' as at) s group by at::date
+select id, count(*) from t right join (select p as id from u) s using (id) group by s.id
 select * from u group by 1, 2, 3
 select a + 1, (t.a + 1) * 2 from t group by (a + 1)
 select a + b as c, count(*) from t group by c having a + b > 0 order by a + b
@@ -329,5 +329,3 @@ def test_names_that_differ_only_in_case(pair):
         'select * from t cross join (select 1 as a) s join u using (a)',
     ):
         assert_refused(pair, sql)
-    pair.execute("begin", "savepoint a")
-    assert_refused(pair, 'savepoint "A"')

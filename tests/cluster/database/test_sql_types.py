@@ -156,10 +156,7 @@ def test_casts_and_assignments_between_each_pair(pair, source):
                     assert not difference(expected, actual, exact=target != "real"), (
                         context
                     )
-                elif expected.sqlstate.startswith("22") and target not in (
-                    "int2",
-                    "int4",
-                ):
+                elif expected.sqlstate.startswith("22"):
                     assert isinstance(actual, psycopg.Error), context
 
 

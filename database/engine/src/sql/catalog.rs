@@ -21,6 +21,11 @@ pub trait Catalog {
         false
     }
 
+    /// Whether an index applies SQLite's own `->` or `->>` to a key, and mentions a column.
+    fn has_native_json_index(&mut self, _column: &str, _key: &str) -> Result<bool, Error> {
+        Ok(false)
+    }
+
     /// Whether a column stores only the canonical spelling of each value, so that SQLite compares them
     /// correctly.
     fn is_canonical(&mut self, _table: &Table, _column: &TableColumn) -> Result<bool, Error> {

@@ -10,7 +10,7 @@ use super::scope::Field;
 use super::{Analyzer, Place, Result, lowercase, show};
 use crate::Error;
 use crate::sql::Declared;
-use sqlite3_parser::ast::{Expr, Literal};
+use sqlite3_parser::ast::{Expr, Literal, Operator};
 use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
@@ -64,7 +64,7 @@ fn hash(value: impl Hash) -> u64 {
     hasher.finish()
 }
 
-fn is_aggregate(expr: &Expr<'_>) -> bool {
+pub fn is_aggregate(expr: &Expr<'_>) -> bool {
     let (name, count, tail) = match expr {
         Expr::FunctionCall { name, args, filter_over, .. } => (name, args.map_or(0, <[_]>::len), filter_over),
         Expr::FunctionCallStar { name, filter_over } => (name, 0, filter_over),
@@ -78,8 +78,19 @@ fn is_aggregate(expr: &Expr<'_>) -> bool {
 
 /// Equal expressions have equal shapes, whatever their parentheses and the spelling of their columns and casts.
 fn shape(expr: &Expr<'_>, operands: &[u64]) -> u64 {
-    if let Some((_, name)) = as_cast(expr) {
-        return hash((Declared::of_column(&name).to_string(), operands.first()));
+    // These operations have several spellings.
+    let operation = match expr {
+        Expr::FunctionCall { name, args: Some([_]), .. } if name.0 == "date" => Some("date".into()),
+        Expr::IsNull(_) | Expr::Binary(_, Operator::Is, Expr::Literal(Literal::Null)) => {
+            Some("isnull".into())
+        }
+        Expr::NotNull(_) | Expr::Binary(_, Operator::IsNot, Expr::Literal(Literal::Null)) => {
+            Some("notnull".into())
+        }
+        _ => as_cast(expr).map(|(_, name)| Declared::of_column(&name).to_string()),
+    };
+    if let Some(operation) = operation {
+        return hash((operation, operands.first()));
     }
 
     // The analysis reads some constant operands directly, so they are part of the label.
@@ -101,7 +112,7 @@ fn shape(expr: &Expr<'_>, operands: &[u64]) -> u64 {
         (Expr::Like { not, op, .. }, _) => format!("{not} {op:?}"),
         (Expr::Case { base, .. }, _) => base.is_some().to_string(),
         (Expr::Collate(_, name), _) => lowercase(name),
-        (Expr::IsNull(_) | Expr::NotNull(_) | Expr::Parenthesized(_), _) => String::new(),
+        (Expr::Parenthesized(_), _) => String::new(),
         _ => show(expr),
     };
     hash((std::mem::discriminant(expr), label, operands))
@@ -139,6 +150,12 @@ impl Analyzer<'_> {
         if !self.checks_groups() {
             return 0;
         }
+
+        let column = &self.scopes[reference.depth].sources[reference.source].fields[reference.field];
+        let reference = match column.right_side.filter(|_| reference.is_merged) {
+            Some((source, field)) => Reference { source, field, is_merged: false, ..reference },
+            None => reference,
+        };
 
         let index = self.grouping.references.len();
         self.grouping.references.push(Some(reference));

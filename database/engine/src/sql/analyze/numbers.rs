@@ -1,12 +1,11 @@
-//! The properties of a number that its [`Kind`] omits: the width of an integer, and whether a decimal has
-//! lost its scale.
+//! The width of an integer, which its [`Kind`] omits, and the rule for NULL in a generated key.
 //!
 //! An `integer` column from SQLite's dialect or an earlier release holds 64 bits. So an operation checks a
 //! narrower range only if all its operands are known to have one.
 
 use super::operators::is_safe_divisor;
 use super::typed::{Form, Typed};
-use super::{Analyzer, Place, Result, lowercase, unsupported};
+use super::{Analyzer, Place, lowercase};
 use crate::Value;
 use crate::sql::ranges::Width;
 use crate::sql::{Declared, Kind, Table, TableColumn, literal};
@@ -14,15 +13,13 @@ use sqlite3_parser::ast::Expr;
 
 /// The functions that return an `integer` for any argument.
 const COUNTS: &str = "length char_length octet_length strpos ntile json_array_length";
-/// The functions whose result has a scale that does not depend on their argument's.
-const ROUNDINGS: &str = "round trunc ceil ceiling floor sign";
 
-fn calls_any(expr: &Expr<'_>, names: &str) -> bool {
+fn is_count(expr: &Expr<'_>) -> bool {
     let Expr::FunctionCall { name, .. } = expr else {
         return false;
     };
     let name = lowercase(name.0);
-    names.split(' ').any(|known| known == name)
+    COUNTS.split(' ').any(|known| known == name)
 }
 
 /// The width of the common type of some integers.
@@ -52,34 +49,16 @@ impl Typed {
 }
 
 impl Analyzer<'_> {
-    /// Adds both properties to an analyzed expression. `reads_lost_scale` describes its operands.
-    pub fn refine_number(&self, expr: &Expr<'_>, mut value: Typed, reads_lost_scale: bool) -> Typed {
-        if value.kind.is_numeric() {
-            value.lost_scale |= reads_lost_scale;
-            value.lost_scale = value.lost_scale && value.size.is_none() && !calls_any(expr, ROUNDINGS);
-            return value;
-        }
-        value.lost_scale = false;
-
+    /// Adds the width of a parameter, a count or a constant to an analyzed expression.
+    pub fn with_known_width(&self, expr: &Expr<'_>, value: Typed) -> Typed {
         let width = match value.parameter.and_then(|index| self.dialect.parameters.get(index)) {
             Some(&Declared::SMALLINT) => Some(Width::Int2),
             Some(&Declared::INTEGER) => Some(Width::Int4),
-            _ if value.kind == Kind::Int4 && calls_any(expr, COUNTS) => Some(Width::Int4),
+            _ if value.kind == Kind::Int4 && is_count(expr) => Some(Width::Int4),
             // A constant keeps its width as the column of a subquery.
             _ => value.width(),
         };
         value.with_width(width)
-    }
-
-    /// Refuses the text of a decimal that would have trailing zeros in PostgreSQL, if any were stored.
-    pub fn check_scale(&self, value: &Typed, to: Kind) -> Result<()> {
-        if value.lost_scale && to == Kind::Text && self.has_current_rules() {
-            return Err(unsupported(
-                "a numeric column without a scale keeps no trailing zeros, so choose the places of its text, \
-                as in round(price, 2)",
-            ));
-        }
-        Ok(())
     }
 
     /// Makes a result fail outside a range. A definition stays portable, and gets the exact result.

@@ -1,6 +1,6 @@
 //! Queries: result columns and compound operators.
 
-use super::grouping::{Groups, Reference};
+use super::grouping::{Groups, Reference, is_aggregate};
 use super::scope::{Access, Field, Scope, alias_text};
 use super::typed::{Typed, list};
 use super::{Analyzer, Result, clause, lowercase, show, unquote, unsupported};
@@ -165,13 +165,11 @@ impl Analyzer<'_> {
         }
         let column = |index: usize| {
             let mut values: Vec<_> = rows.iter_mut().map(|row| std::mem::take(&mut row[index])).collect();
-            let lost_scale = values.iter().any(|value| value.lost_scale);
             if is_distinct && !self.postgres {
                 self.each(&mut values, |this, value| Ok(this.settle(value)))?;
             }
             let mut unified = self.unify(&mut values)?;
             unified.not_null = values.iter().all(|value| value.not_null);
-            unified.lost_scale = lost_scale;
             let has_padding = unified.has_scale() || unified.is_char();
             if is_distinct && (has_padding || matches!(unified.kind, Kind::Jsonb | Kind::Interval)) {
                 self.each(&mut values, Self::distinct)?;
@@ -221,14 +219,9 @@ impl Analyzer<'_> {
             let keyword = if index == 0 { " WINDOW" } else { "," };
             tail += &format!("{keyword} {} AS {}", definition.name.0, self.window(&definition.window)?);
         }
-        let is_aggregate = |column: &ResultColumn<'_>| match column {
-            ResultColumn::Expr(Expr::FunctionCallStar { filter_over: None, .. }, _) => true,
-            ResultColumn::Expr(Expr::FunctionCall { name, args: Some([_]), filter_over: None, .. }, _) => {
-                ["count", "sum", "avg", "min", "max"].contains(&lowercase(name.0).as_str())
-            }
-            _ => false,
-        };
-        let is_single = from.is_none() || group_by.is_none() && columns.iter().any(is_aggregate);
+        let aggregates =
+            |column: &ResultColumn<'_>| matches!(column, ResultColumn::Expr(expr, _) if is_aggregate(expr));
+        let is_single = from.is_none() || group_by.is_none() && columns.iter().any(aggregates);
         Ok(Core {
             head: if is_distinct { "SELECT DISTINCT " } else { "SELECT " },
             items,
