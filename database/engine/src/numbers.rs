@@ -108,7 +108,7 @@ fn replace_values(json: &str, replacement: impl Fn(&str) -> Option<String>) -> C
 }
 
 /// The length of the string at the start of `json`, with its quotes.
-fn string_length(json: &str) -> Option<usize> {
+pub fn string_length(json: &str) -> Option<usize> {
     let mut is_escaped = false;
     let last = json.bytes().skip(1).position(|byte| {
         let is_end = byte == b'"' && !is_escaped;

@@ -12,30 +12,21 @@ use stead_database::{Error, numbers};
 /// Leaves room for a request or response around a value, within the parser's limit of 128.
 pub const MAX_DEPTH: usize = 100;
 
-/// The parts of JSON text that are outside strings.
-fn outside_strings(text: &str) -> impl Iterator<Item = &str> {
-    let mut escaped = false;
-    let is_delimiter = move |c| {
-        let delimits = c == '"' && !escaped;
-        escaped = c == '\\' && !escaped;
-        delimits
-    };
-    text.split(is_delimiter).step_by(2)
-}
-
 /// Checks the text, because parsing fails on deep nesting.
-fn check_depth(text: &str) -> Result<(), Error> {
+fn check_depth(mut text: &str) -> Result<(), Error> {
     let mut depth = 0_usize;
-    let mut deepest = 0;
-    for byte in outside_strings(text).flat_map(str::bytes) {
-        match byte {
+    while let Some(start) = text.find(['"', '[', '{', ']', '}']) {
+        text = &text[start..];
+        let mut length = 1;
+        match text.as_bytes()[0] {
+            b'"' => length = numbers::string_length(text).unwrap_or(text.len()),
             b'[' | b'{' => depth += 1,
-            b']' | b'}' => depth = depth.saturating_sub(1),
-            _ => {}
+            _ => depth = depth.saturating_sub(1),
         }
-        deepest = deepest.max(depth);
+        require_at_most(depth, MAX_DEPTH, "levels of nesting in JSON")?;
+        text = &text[length..];
     }
-    require_at_most(deepest, MAX_DEPTH, "levels of nesting in JSON")
+    Ok(())
 }
 
 /// Parsing keeps only the last of two members with one name, so a filter would lose a condition.

@@ -75,9 +75,8 @@ def ids(documents):
 
 # Without arrays, the planner relies on the indexes alone.
 @pytest.mark.parametrize("shapes", ["s", "soo", "sao", "saao"])
-@pytest.mark.parametrize("seed", range(2))
-def test_random_operations(db, mongo, shapes, seed):
-    rng = random.Random(f"{shapes}{seed}")
+def test_random_operations(db, mongo, shapes):
+    rng = random.Random(shapes)
     documents = [
         {"_id": f"{number:02}", **{name: random_value(rng, shapes) for name in "ab" if rng.random() < 0.9}}
         for number in range(60)

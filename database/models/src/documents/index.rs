@@ -26,12 +26,9 @@ pub enum Exception {
     Array = 2,
 }
 
-/// The SQL for a document's [`Exception`], or NULL. Stored indexes are recognized by this text.
-fn exception_sql(path: &Path) -> String {
-    let kind = path.call("json_type", "doc");
-    let value = path.value_sql();
-
-    let mut arrays = vec![format!("{kind} = 'array'")];
+/// The SQL condition for [`Exception::Array`].
+pub fn array_sql(path: &Path) -> String {
+    let mut arrays = vec![format!("{} = 'array'", path.call("json_type", "doc"))];
     for (length, segment) in path.0.iter().enumerate().skip(1) {
         let parent = Path(path.0[..length].to_vec());
         let is_array = format!("{} = 'array'", parent.call("json_type", "doc"));
@@ -44,11 +41,18 @@ fn exception_sql(path: &Path) -> String {
             None => is_array,
         });
     }
+    arrays.join(" OR ")
+}
+
+/// The SQL for a document's [`Exception`], or NULL. Stored indexes are recognized by this text.
+fn exception_sql(path: &Path) -> String {
+    let kind = path.call("json_type", "doc");
+    let value = path.value_sql();
 
     format!(
         "CASE WHEN {} THEN 2 WHEN {kind} IN ('object', 'true', 'false') \
          OR typeof({value}) = 'real' AND abs({value}) >= {EXACT_INTEGERS} THEN 1 END",
-        arrays.join(" OR ")
+        array_sql(path)
     )
 }
 

@@ -1,10 +1,10 @@
 //! Writes the SQL for a filter and an order.
 //!
 //! `stead_doc_matches` alone decides which documents match. The planner adds *bounds*: wider conditions that an
-//! index can serve.
+//! index can serve, or that SQLite can test faster.
 
 use super::filter::{Filter, Object, Test};
-use super::index::{Exception, Indexes};
+use super::index::{Exception, Indexes, array_sql};
 use super::path::Path;
 use crate::store::literal;
 use serde_json::Value as Json;
@@ -22,6 +22,11 @@ pub fn bind(parameters: &mut Vec<Value>, value: Value) -> String {
     format!("?{}", parameters.len())
 }
 
+struct Bounds {
+    sql: String,
+    is_indexed: bool,
+}
+
 pub struct Planner<'a> {
     db: &'a Connection,
     indexes: Indexes,
@@ -37,9 +42,9 @@ impl<'a> Planner<'a> {
     pub fn condition(&mut self, object: &Object) -> Result<(String, bool), Error> {
         let bounds = self.bounds(&Filter::parse(object)?)?;
         let filter = self.bind(Value::Text(Json::from(object.clone()).to_string()));
-        let condition =
-            format!("{} AND stead_doc_matches(id, doc, {filter})", bounds.as_deref().unwrap_or("1"));
-        Ok((condition, bounds.is_some()))
+        let Bounds { sql, is_indexed } =
+            bounds.unwrap_or_else(|| Bounds { sql: "1".into(), is_indexed: false });
+        Ok((format!("{sql} AND stead_doc_matches(id, doc, {filter})"), is_indexed))
     }
 
     /// The `ORDER BY` terms for a path, which a leading `-` reverses, and an index that has this order.
@@ -73,22 +78,29 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns `None`, and binds nothing, if any document could match.
-    fn bounds(&mut self, filter: &Filter) -> Result<Option<String>, Error> {
+    fn bounds(&mut self, filter: &Filter) -> Result<Option<Bounds>, Error> {
         let bound = self.parameters.len();
+        let combine = |parts: Vec<Bounds>, operator: &str, is_indexed: bool| {
+            join(parts.into_iter().map(|part| part.sql).collect(), operator)
+                .map(|sql| Bounds { sql, is_indexed })
+        };
+
         let bounds = match filter {
             Filter::All(filters) => {
-                let bounds =
-                    filters.iter().map(|filter| self.bounds(filter)).collect::<Result<Vec<_>, _>>()?;
-                join(bounds.into_iter().flatten().collect(), " AND ")
+                let parts = filters.iter().filter_map(|filter| self.bounds(filter).transpose());
+                let parts: Vec<Bounds> = parts.collect::<Result<_, _>>()?;
+                let is_indexed = parts.iter().any(|part| part.is_indexed);
+                combine(parts, " AND ", is_indexed)
             }
             Filter::Any(filters) => {
-                let bounds =
-                    filters.iter().map(|filter| self.bounds(filter)).collect::<Result<Option<_>, _>>()?;
-                bounds.and_then(|bounds| join(bounds, " OR "))
+                let parts = filters.iter().map(|filter| self.bounds(filter));
+                parts.collect::<Result<Option<Vec<Bounds>>, _>>()?.and_then(|parts| {
+                    let is_indexed = parts.iter().all(|part| part.is_indexed);
+                    combine(parts, " OR ", is_indexed)
+                })
             }
             Filter::Not(_) => None,
-            Filter::At(path, test) if path.is_id() => self.scalar_bounds(path, test),
-            Filter::At(path, test) => self.indexed_bounds(path, test)?,
+            Filter::At(path, test) => self.path_bounds(path, test)?,
         };
 
         if bounds.is_none() || self.parameters.len() > MAX_PARAMETERS {
@@ -98,20 +110,24 @@ impl<'a> Planner<'a> {
         Ok(bounds)
     }
 
-    fn indexed_bounds(&mut self, path: &Path, test: &Test) -> Result<Option<String>, Error> {
-        let Some(arrays) = self.indexes.exceptions(path, Exception::Array) else {
-            return Ok(None);
-        };
+    fn path_bounds(&mut self, path: &Path, test: &Test) -> Result<Option<Bounds>, Error> {
         let Some(scalars) = self.scalar_bounds(path, test) else {
             return Ok(None);
         };
+        if path.is_id() {
+            return Ok(Some(Bounds { sql: scalars, is_indexed: true }));
+        }
 
-        // An OR would keep SQLite from using the index's order and its further columns.
-        Ok(Some(if self.has_rows(&arrays)? {
-            format!("({scalars} OR rowid IN ({arrays}))")
-        } else {
-            scalars
-        }))
+        let arrays = self.indexes.exceptions(path, Exception::Array);
+        let sql = match &arrays {
+            // Each number doubles the SQL of every prefix of the path.
+            None if path.numbers() > 0 => return Ok(None),
+            None => format!("({scalars} OR {})", array_sql(path)),
+            Some(rows) if self.has_rows(rows)? => format!("({scalars} OR rowid IN ({rows}))"),
+            // An OR would keep SQLite from using the index's order and its further columns.
+            Some(_) => scalars,
+        };
+        Ok(Some(Bounds { sql, is_indexed: arrays.is_some() }))
     }
 
     /// Bounds for the documents that have no array at the path.
