@@ -86,6 +86,10 @@ def test_prices_are_exact_and_later_values_are_not_rounded(load):
     assert load.query("insert into {} (price) values (0.125) returning price") == [[0.125]]
 
 
+def test_whole_prices_may_have_cents_or_not(load):
+    assert load.rows("price\n0\n12.50\n0.00\n5\n5.00\n") == [[0], [12.5], [0], [5], [5]]
+
+
 def test_a_code_in_an_existing_numeric_column_is_named(load):
     assert load.rows("zip\n01234\n", columns="zip integer") == [[1234]]
     assert 'column "zip": "01234" in line 2 looks like a code' in load.notes
@@ -114,7 +118,10 @@ def test_a_title_is_skipped(load, title, delimiter, end):
 
 def test_no_row_is_mistaken_for_a_title_or_a_header(load):
     assert load.rows("Account,123\n\nday,item,n\nx,tea,3\n") == [["x", "tea", 3]]
-    assert load.rows("tags\nred|blue\ngreen|blue\n") == [["red|blue"], ["green|blue"]]
+    assert load.rows("page title\nHome|Shop\nCart|Shop\n") == [["Home|Shop"], ["Cart|Shop"]]
+    assert load.rows("full name\na;b\nc;d\n") == [["a;b"], ["c;d"]]
+    assert load.rows("Staff list\nname,city\nAda,Oslo\n") == [["Ada", "Oslo"]]
+    assert "--header-line" in load.error("address\nMain Street 1,Berlin\nSide Street 2,Bonn\n")
     assert load.rows("country,2029,2030\nNO,1,2\n") == [["NO", 1, 2]]
     for content in ("name\nSmith, Ada\nJones, Ben\n", "a,b\nx,y,z\nu,v,w\n", "amount\n1,5\n2,5\n"):
         assert "line 2: expected" in load.error(content)

@@ -89,8 +89,7 @@ impl Layout {
         }
     }
 
-    /// Whether the text from `first` to this line is a title. It is only if it could not be a header for the
-    /// rows below, so no row of a regular table is ever skipped.
+    /// Whether the text from `first` to this line is a title: it is too narrow to be the header of the rows below.
     fn follows_title(self, sample: &[u8], first: usize) -> bool {
         let above = &sample[first..self.start];
         let titles = Vec::from_iter(records(above, self.delimiter));
@@ -109,15 +108,21 @@ impl Layout {
             && !rows.is_empty()
             && rows.iter().all(|row| row.len() >= width && used_fields(row) <= header.len());
 
+        if !is_table {
+            return false;
+        }
+
         let has_gap = line_starts(above).count() > titles.len();
         let is_title = |fields: &Vec<String>| used_fields(fields) == 1 || has_gap && fields.len() < width;
-        // One column of values such as `Smith, Ada` or `red|blue` would also look like a table.
-        let may_be_one_column = title.len() == 1
-            && !has_gap
-            && (!has_figures && self.is_padded
-                || !has_figures && self.delimiter != b',' && !title[0].contains(' ')
-                || has_figures && header.iter().any(|name| is_figure(name)) && width == 2);
 
-        is_table && titles.iter().all(is_title) && !may_be_one_column
+        // Without a gap or empty cells, it may be the header of values such as `Smith, Ada` or `red|blue`.
+        let has_digit = header.iter().any(|name| name.contains(|character: char| character.is_ascii_digit()));
+        let has_plain_separator = self.delimiter == b',' || width > 2 && self.delimiter != b'|';
+        let is_distinct = has_gap
+            || title.len() > 1
+            || has_figures && (width > 2 || !is_figure(&header[1]))
+            || has_plain_separator && !self.is_padded && !has_digit;
+
+        titles.iter().all(is_title) && is_distinct
     }
 }

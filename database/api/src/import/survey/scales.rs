@@ -22,7 +22,8 @@ impl Scales {
             return;
         };
         let fraction = plain.split_once('.').map_or("", |(_, fraction)| fraction);
-        let places = fraction.len();
+        // Price lists mix `5` with `5.00`, and `0` with `0.0`, but versions and codes do not.
+        let places = if fraction == "00" || value == 0.0 { 0 } else { fraction.len() };
         let significant = fraction.trim_end_matches('0').len();
         self.irregular.offer(*self.by_significant.entry(significant).or_insert(places) != places, line, text);
 
