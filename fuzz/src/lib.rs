@@ -59,6 +59,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("mount_table", Bytes(stead_encryption::fuzz)),
     ("nbd_message", Bytes(stead_gateway_nbd::fuzz_messages)),
     ("nfs_call", Bytes(stead_gateway_nfs::fuzz_call)),
+    ("numbers", Bytes(stead_database::numbers::fuzz_numbers)),
     ("pack_record", Bytes(pack_record::run)),
     ("posix_acl", Bytes(stead_files::fuzz_acl)),
     ("postgres", Bytes(stead_gateway_postgres::fuzz_input)),

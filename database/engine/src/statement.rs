@@ -142,6 +142,9 @@ fn run(
     } else {
         execute()
     };
+    if result.is_ok() && matches!(keyword.as_str(), "DROP" | "TRUNCATE") {
+        crate::serials::note_removal(db)?;
+    }
     result.map_err(|error| in_dialect(error, &translation))
 }
 

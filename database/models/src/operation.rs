@@ -166,7 +166,7 @@ impl Procedure for Transaction {
 pub struct CurrentTransaction(pub Transaction);
 
 impl Procedure for CurrentTransaction {
-    const NAME: &'static str = "array filters and exact numbers";
+    const NAME: &'static str = "array filters, exact numbers and partial retention changes";
     type Output = Vec<Json>;
 
     fn writes(&self) -> bool {

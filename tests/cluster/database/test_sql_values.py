@@ -120,6 +120,8 @@ def test_keys_in_an_imported_spelling(servers, pair, tmp_path):
         both = Pair(stead, pair.postgres)
         upsert = "insert into t values ('2030-01-31 12:00') on conflict do nothing"
         assert_refused(both, upsert, tables=["t"])
+        with pytest.raises(Refused, match="cannot detect duplicates"):
+            call(servers[0], "imported/sql", {"sql": upsert.replace("12:00", "12:00:00")}, servers[0].ready)
 
         stead.execute("update t set at = at::timestamp; reindex t")
         same(both, upsert, tables=["t"])
@@ -163,14 +165,19 @@ def test_the_last_of_repeated_keys_wins(servers, pair, kind):
         assert "t_a" in plan.fetchone()[-1]
 
 
-@pytest.mark.parametrize("kind", ["json", "jsonb"])
-def test_a_json_index_from_another_interface_is_used(servers, pair, kind):
-    elsewhere(servers, pair, f"create table t (d {kind})", "create index t_a on t ((d ->> 'a'))")
+def test_a_json_index_from_another_interface_is_used_while_no_key_can_repeat(servers, pair):
+    elsewhere(servers, pair, "create table t (d jsonb)", "create index t_a on t ((d ->> 'a'))")
     pair.execute("""insert into t values ('{"a": "x"}'), ('{"a": "y"}')""")
 
     query = "select d ->> 'a' from t where t.d ->> 'a' = 'x'"
     same(pair, query)
     assert "t_a" in pair.stead.execute(f"explain query plan {query}").fetchone()[-1]
+
+    elsewhere(servers, pair, "create table u (d jsonb)", """insert into u values ('{"a": "y", "a": "x"}')""")
+    same(pair, "select d ->> 'a' from (select d from t union all select d from u) as t where d ->> 'a' = 'x'")
+
+    elsewhere(servers, pair, """insert into t values ('{"a": "y", "a": "x"}')""")
+    same(pair, query)
 
 
 def test_json_keys_and_casts(pair):

@@ -43,7 +43,6 @@ impl Analyzer<'_> {
         if self.postgres && !self.in_unchecked_view && to.kind == Kind::Text && value.is_current_time() {
             return Err(Error::new("0A000", "CURRENT_TIME as text is not supported; cast it to time first"));
         }
-        self.check_scale(&value, to.kind)?;
         let value = self.convertible(value, to);
         let to = self.target(value.kind, to);
         if to.variant == Variant::Plain {

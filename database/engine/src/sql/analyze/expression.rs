@@ -58,13 +58,11 @@ impl Analyzer<'_> {
     /// Adds the properties that follow the same rule for every kind of expression.
     fn refined_node(&mut self, expr: &Expr<'_>) -> Result<Typed> {
         let start = self.grouping.mark();
-        let sibling_lost_scale = std::mem::take(&mut self.reads_lost_scale);
         let overflows = self.overflows;
         let value = self.node(expr)?;
 
         let value = self.note_overflow(expr, value, overflows);
-        let value = self.refine_number(expr, value, self.reads_lost_scale);
-        self.reads_lost_scale = sibling_lost_scale || value.lost_scale;
+        let value = self.with_known_width(expr, value);
         self.note_expression(expr, start);
         Ok(value)
     }

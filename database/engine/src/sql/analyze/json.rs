@@ -79,8 +79,14 @@ impl Analyzer<'_> {
         if self.place != Place::Statement {
             return Ok(self.native_members);
         }
-        let name = document.sql.rsplit('.').next().filter(|_| document.is_column);
-        self.catalog.has_native_json_index(&lowercase(name.unwrap_or_default()), &key.sql)
+
+        // Only normalized `jsonb` is sure to repeat no key.
+        let Some((table, index)) = document.document.as_ref().filter(|_| document.is_column) else {
+            return Ok(false);
+        };
+        let column = &table.columns[*index];
+        Ok(self.catalog.has_native_json_index(&lowercase(&column.name), &key.sql)?
+            && self.catalog.is_canonical(table, column)?)
     }
 
     /// PostgreSQL's `json(x)`, which is a cast. SQLite's would remove spaces.

@@ -1,7 +1,7 @@
 //! Unique and foreign keys on the types whose equal values have several spellings. SQLite compares the spelling.
 
 use super::typed::{Form, Typed};
-use super::{Analyzer, Place, Result, unquote, unsupported};
+use super::{Analyzer, Place, Result, lowercase, unquote, unsupported};
 use crate::quote;
 use crate::sql::{Kind, Table, TableColumn, literal};
 use sqlite3_parser::ast::{Expr, SortedColumn};
@@ -11,23 +11,52 @@ fn has_spellings(kind: Kind) -> bool {
     kind.has_date() || matches!(kind, Kind::Time | Kind::Uuid | Kind::Jsonb)
 }
 
+fn conversion_advice(table: &Table, column: &TableColumn) -> String {
+    let target = quote(&table.name);
+    let name = quote(&column.name);
+    let kind = column.declared.kind;
+    let zeros = if kind == Kind::Jsonb { "remove trailing zeros from its numbers, and " } else { "" };
+    format!(
+        "the key {} has values in other spellings, so it cannot detect duplicates: {zeros}run \
+        UPDATE {target} SET {name} = {name}::{}; REINDEX {target}",
+        table.label(column),
+        kind.name()
+    )
+}
+
 impl Analyzer<'_> {
     /// Makes a converted value collide with an equal key, or refuses it. `jsonb` takes that key's spelling.
     pub fn key_value(&mut self, value: Typed, table: &Table, column: &TableColumn) -> Result<Typed> {
         let kind = column.declared.kind;
-        let applies = kind == Kind::Jsonb || self.postgres && (has_spellings(kind) || kind == Kind::Interval);
+        let applies = has_spellings(kind) || self.postgres && kind == Kind::Interval;
         if !applies || self.place != Place::Statement || !table.is_stored() || self.catalog.is_partial() {
             return Ok(value);
         }
         let Some(name) = table.key_table(column)? else {
-            return Ok(value);
+            // The port uses SQLite's indexes on members only while the column is normalized.
+            let is_indexed = kind == Kind::Jsonb
+                && !self.postgres
+                && self.catalog.has_native_json_index(&lowercase(&column.name), "->")?;
+            return Ok(if is_indexed {
+                self.note_spelling(&value.sql, &value, table, column)
+            } else {
+                value
+            });
         };
         if !matches!(kind, Kind::Jsonb | Kind::Interval) {
             // Such keys are common, and a search for each row would be too slow. A foreign key fails by itself.
-            if column.primary_key || name == table.name {
-                self.require_one_spelling(table, column)?;
+            let is_unique = column.primary_key || name == table.name;
+            if !is_unique || self.catalog.is_canonical(table, column)? {
+                return Ok(value);
             }
-            return Ok(value);
+            if self.postgres {
+                return Err(unsupported(conversion_advice(table, column)));
+            }
+
+            // An SQLite application may continue with its own spelling, but Stead's would not collide with it.
+            let advice = literal(&conversion_advice(table, column));
+            let sql = format!("stead_other_spelling({}, '{}', {advice})", value.sql, kind.name());
+            return Ok(value.derived(self.edit(sql)).with_form(Form::Loose));
         }
         let Some(keys) = self.catalog.table(None, &name)? else {
             return Ok(value);
@@ -42,14 +71,18 @@ impl Analyzer<'_> {
             return Ok(if new == value.sql { value } else { value.derived(new) });
         };
 
-        // `stead_keep` notes a spelling that is not canonical.
         let sql = format!("coalesce(({stored}), {new})");
+        Ok(match kind {
+            Kind::Interval => value.derived(self.edit(sql)).with_form(Form::Loose),
+            _ => self.note_spelling(&sql, &value, table, column),
+        })
+    }
+
+    /// Marks a `jsonb` column as irregular if the value that `sql` stores is not normalized.
+    fn note_spelling(&mut self, sql: &str, value: &Typed, table: &Table, column: &TableColumn) -> Typed {
         let label = literal(&table.label(column));
-        let sql = match kind {
-            Kind::Interval => sql,
-            _ => format!("stead_keep({sql}, 'jsonb pg_strict', 'any', {label})"),
-        };
-        Ok(value.derived(self.edit(sql)).with_form(Form::Loose))
+        let sql = format!("stead_keep({sql}, 'jsonb pg_strict', 'any', {label})");
+        value.derived(self.edit(sql)).with_form(Form::Loose)
     }
 
     /// The query for a key that equals a value, or `None` if SQLite's own comparison finds every such key.
@@ -95,27 +128,12 @@ impl Analyzer<'_> {
                     table.columns.iter().find(|column| column.name.eq_ignore_ascii_case(&unquote(name.0)))
                 && has_spellings(column.declared.kind)
                 && table.is_stored()
+                && !self.catalog.is_canonical(table, column)?
             {
-                self.require_one_spelling(table, column)?;
+                return Err(unsupported(conversion_advice(table, column)));
             }
         }
         Ok(())
-    }
-
-    fn require_one_spelling(&mut self, table: &Table, column: &TableColumn) -> Result<()> {
-        if self.catalog.is_canonical(table, column)? {
-            return Ok(());
-        }
-        let target = quote(&table.name);
-        let name = quote(&column.name);
-        let kind = column.declared.kind;
-        let zeros = if kind == Kind::Jsonb { "remove trailing zeros from its numbers, and " } else { "" };
-        Err(unsupported(format!(
-            "the key {} has values in other spellings, so it cannot detect duplicates: {zeros}run \
-            UPDATE {target} SET {name} = {name}::{}; REINDEX {target}",
-            table.label(column),
-            kind.name()
-        )))
     }
 
     /// A term of an index. In PostgreSQL's dialect, an expression has the form that comparisons use.

@@ -89,10 +89,8 @@ struct Analyzer<'a> {
     schema: Option<&'static str>,
     /// Whether that view was stored without the checks against PostgreSQL, and keeps its meaning.
     in_unchecked_view: bool,
-    /// Whether that view was stored without the checks of ranges, scales and groups.
+    /// Whether that view was stored without the checks of ranges, groups and case.
     in_older_view: bool,
-    /// Whether an operand of the current expression has [lost its scale](typed::Typed::lost_scale).
-    reads_lost_scale: bool,
     grouping: grouping::Grouping,
     scopes: Vec<Scope>,
     ctes: Vec<Cte>,
@@ -257,7 +255,6 @@ impl<'a> Analyzer<'a> {
             schema: None,
             in_unchecked_view: false,
             in_older_view: false,
-            reads_lost_scale: false,
             grouping: grouping::Grouping::default(),
             scopes: Vec::new(),
             ctes: Vec::new(),

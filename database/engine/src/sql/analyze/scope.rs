@@ -38,6 +38,8 @@ pub struct Field {
     pub access: Access,
     /// Whether it is in the primary key of a stored table.
     pub is_key: bool,
+    /// For a column of a `RIGHT JOIN`'s `USING`, the source and the index of the column that it equals.
+    pub right_side: Option<(usize, usize)>,
     /// Identifies the expression of a result column in a query with `GROUP BY`.
     pub shape: u64,
 }
@@ -143,9 +145,9 @@ pub fn fields_of(table: &Arc<Table>) -> Vec<Field> {
             } else {
                 Form::of_column(column)
             },
+            document: (kind == Kind::Jsonb && table.is_stored()).then(|| (table.clone(), index)),
             size: column.declared.size,
             not_null: column.not_null || column.primary_key,
-            lost_scale: kind.is_numeric() && column.declared.size.is_none() && !column.is_foreign,
             is_column: true,
             ..Typed::new(String::new(), kind, column.is_typed())
         };
@@ -190,7 +192,7 @@ impl Analyzer<'_> {
         self.postgres && !self.in_unchecked_view
     }
 
-    /// Whether ranges, scales and groups are checked too. A view that was stored without that stays readable.
+    /// Whether ranges, groups and case are checked too. A view that was stored without that stays readable.
     pub fn has_current_rules(&self) -> bool {
         self.postgres && !self.in_older_view
     }
@@ -532,8 +534,10 @@ impl Analyzer<'_> {
             scope.reordered = true;
         }
         // Without its table's name, such a column has the value of the side that has a row.
-        for &(source, index) in kept.iter().filter(|_| kind.contains(JoinType::RIGHT)) {
+        for (&(source, index), &other) in kept.iter().zip(&dropped).filter(|_| kind.contains(JoinType::RIGHT))
+        {
             let field = &mut scope.sources[source].fields[index];
+            field.right_side = (!kind.contains(JoinType::LEFT)).then_some(other);
             field.value.sql = quote(&field.name);
         }
         Ok(kept.into_iter().zip(dropped).map(|(left, right)| [left, right]).collect())

@@ -53,8 +53,8 @@ pub struct Typed {
     /// The size in the declared type of a column.
     pub size: Option<u32>,
     pub not_null: bool,
-    /// Whether its scale depends on a `numeric` column that has none, and so drops trailing zeros.
-    pub lost_scale: bool,
+    /// The table and index of a stored `jsonb` column.
+    pub document: Option<(Arc<Table>, usize)>,
     /// Whether it is an integer that SQLite's own operators may have turned into a float.
     pub may_overflow: bool,
     /// Whether it is a table's column, which has an affinity and may have an index.

@@ -176,6 +176,12 @@ const FUNCTIONS: &[(&str, &[i32], Function)] = &[
     }),
     ("stead_millionths", &[1], |values| math::millionths(&values[0]).map(Value::Integer)),
     ("stead_libm", &[2], |values| libm::apply(string(&values[0])?, math::float(&values[1])?)),
+    ("stead_other_spelling", &[3], |values| {
+        match comparable(values[0].clone(), kind(&values[1])?).is_ok_and(|key| key == values[0]) {
+            true => Err(Error::new("0A000", string(&values[2])?)),
+            false => Ok(take(values)),
+        }
+    }),
     ("stead_new_key", &[2], |values| keys::new_key(take(values), kind(&values[1])?)),
     // Like `stead_plain`, but it keeps the digits that no number holds.
     ("stead_exact", &[2], |values| match take(values) {
