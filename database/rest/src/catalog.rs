@@ -13,6 +13,9 @@ pub struct Catalog {
     /// Set by the gateway, from its session.
     #[serde(skip)]
     pub database_id: u64,
+    /// Set by the gateway. See [`feed::epoch`](crate::feed::epoch).
+    #[serde(skip)]
+    pub epoch: u64,
     pub version: i64,
     /// In order of creation.
     pub tables: Vec<Table>,

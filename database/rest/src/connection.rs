@@ -2,11 +2,13 @@
 
 use crate::catalog::Catalog;
 use crate::execute::{Outcome, Plan, Reply, Step};
-use crate::{Result, graphql};
+use crate::server::Server;
+use crate::{Result, feed, graphql};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use stead_database::{Error, Session};
+use stead_module::Host;
 use tokio::sync::OnceCell;
 
 const MAX_CACHED_SCHEMAS: usize = 64;
@@ -22,6 +24,7 @@ pub struct Schema {
 pub type Schemas = Mutex<VecDeque<(u64, Arc<Schema>)>>;
 
 pub struct Connection {
+    host: Host,
     pub session: Session,
     pub schema: Arc<Schema>,
     /// Absent when reading at a past time, so that an old schema does not evict the current one.
@@ -30,12 +33,19 @@ pub struct Connection {
 }
 
 impl Connection {
-    pub async fn new(session: Session, cache: &Arc<Schemas>, is_current: bool) -> Result<Self> {
+    pub async fn new(session: Session, server: &Server, is_current: bool) -> Result<Self> {
+        let cache = &server.schemas;
         let cached =
             cache.lock().iter().find(|(id, _)| *id == session.id()).map(|(_, schema)| schema.clone());
         let is_cached = cached.is_some();
         let cache = is_current.then(|| cache.clone());
-        let mut connection = Self { session, schema: cached.unwrap_or_default(), cache, schema_changes: 0 };
+        let mut connection = Self {
+            host: server.host.clone(),
+            session,
+            schema: cached.unwrap_or_default(),
+            cache,
+            schema_changes: 0,
+        };
         if !is_cached {
             connection.call(Plan::default()).await?;
         }
@@ -68,7 +78,11 @@ impl Connection {
 
     async fn call(&mut self, plan: Plan) -> Result<Option<Vec<Outcome>>> {
         let catalog = match self.session.call(plan).await? {
-            Reply::Stale(catalog) => Catalog { database_id: self.session.id(), ..catalog },
+            Reply::Stale(catalog) => Catalog {
+                database_id: self.session.id(),
+                epoch: feed::epoch(&self.host, &catalog)?,
+                ..catalog
+            },
             Reply::Done(outcomes) => {
                 self.schema_changes = 0;
                 return Ok(Some(outcomes));

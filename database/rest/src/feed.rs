@@ -15,6 +15,7 @@ use futures::{StreamExt, stream};
 use std::time::Duration;
 use stead_database::sql::literal;
 use stead_database::{Error, Value, quote};
+use stead_module::Host;
 
 /// Each stream holds one of the node's database sessions.
 pub const MAX_STREAMS: usize = 128;
@@ -124,12 +125,23 @@ fn script(statements: impl IntoIterator<Item = String>) -> Step {
     Step::write(Node { statements, fields: Vec::new(), shape: Shape::Object })
 }
 
+/// The log position of the cluster's last restore or recovery, or 0. A database then reuses the positions of the
+/// changes that it has lost. The module `locks` records each such event, because fencing tokens have the same need.
+pub fn epoch(host: &Host, catalog: &Catalog) -> Result<u64> {
+    if catalog.tables.iter().all(|table| table.feed.is_none()) || !host.registry().is_running("locks") {
+        return Ok(0);
+    }
+
+    let context = host.context();
+    Ok(context.views.module("locks", &context.tenant)?.revision("tokens")?)
+}
+
 /// The offset of the positions that clients see. Fibonacci hashing puts the ranges of different databases far apart,
 /// even if one is a copy of the other. It has 52 bits, so that JavaScript represents positions exactly.
 fn origin(catalog: &Catalog, table: &Table, label: &str) -> u64 {
     const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
 
-    let mut origin = catalog.database_id.wrapping_mul(GOLDEN_RATIO);
+    let mut origin = (catalog.database_id ^ catalog.epoch.rotate_left(24)).wrapping_mul(GOLDEN_RATIO);
     // A renamed table may have replaced another, whose followers must not continue in its feed.
     if label != table.name {
         origin = label.bytes().fold(origin, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(GOLDEN_RATIO));

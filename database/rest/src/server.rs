@@ -113,7 +113,7 @@ impl Server {
             Some(at) => self.databases.connect_at(caller, database, at).await?,
             None => self.databases.connect(caller, database).await?,
         };
-        Connection::new(session, &self.schemas, at.is_none()).await
+        Connection::new(session, self, at.is_none()).await
     }
 
     async fn authenticate(&self, peer: Peer, request: &Request) -> Result<Caller> {

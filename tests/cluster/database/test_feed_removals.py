@@ -8,8 +8,9 @@ from datetime import UTC, datetime
 import databases
 import psycopg
 import pytest
+from test_backup import restored
 from test_postgres import address
-from test_rest import create, events, node  # noqa: F401
+from test_rest import Client, create, events, node  # noqa: F401
 
 SCHEMA = """
 create table t (id integer primary key, email text unique, code text unique on conflict replace, touched integer);
@@ -152,3 +153,19 @@ def test_a_stream_ends_with_an_error(node, sql):  # noqa: F811
         else:
             node.run("db", "rewind", api.database, "--at", datetime.now(UTC).isoformat())
         assert next(stream)["event"] == "error"
+
+
+def test_a_restore_ends_every_position(cluster, tmp_path):
+    original = cluster.found("--enable", "rest")
+    api = followed(original)
+    original.run("backup", "create", tmp_path / "backup")
+    api("POST", "t", {"id": 3})
+    position = api.get("t/changes")["position"]
+    assert original.stop() == 0
+
+    copy = restored(cluster, tmp_path / "backup")
+    assert copy.stop() == 0
+    api = Client(copy.start("--enable", "rest"), api.database, original.ready)
+    api("POST", "t", [{"id": 4}, {"id": 5}])
+    assert api.error("GET", f"t/changes?after={position}") == (410, "72000")
+    assert changes(api) == [("insert", 4), ("insert", 5)]
