@@ -39,6 +39,9 @@ from test_compatibility import (
     workload_cluster,
 )
 from test_compatibility_1d823f41 import ALL_KINDS, pool_cluster, restore_backup
+from test_database_fixture import (
+    test_the_rules_and_indexes_of_databases_of_format_3_open_whole,
+)
 from test_disk_migration import (
     old_node,
     paths,
@@ -55,7 +58,7 @@ from test_replicas import test_the_recorded_replicas_open
 COVERED = """
 accounts-2 backup-1 backup-1d823f41 bindings-2 cluster-1d823f41 cluster-2bb81c58 cluster-5e0e1292 compute-2 data-1 extents-2
 files-2 information-2 journals-2 node-1d823f41 node-2bb81c58 pool-1d823f41 blocks-1d823f41 backup-parity-2
-replicas-3 tls-2 keys-1d823f41 grants-3 names-3 volume-use-3 permissions-3 history-3 apps-3
+replicas-3 tls-2 keys-1d823f41 grants-3 names-3 volume-use-3 permissions-3 history-3 apps-3 databases-3
 """
 # The mirror module needs openat2, which QEMU 7.2 does not implement.
 EMULATED_MODULES = [word.replace("mirror,", "") for word in MODULES]

@@ -14,6 +14,7 @@ from pathlib import Path
 import resp
 from accounts import enrol, ok, own_key, person, piped, policy, s3
 from app_forms import populate_apps
+from database_forms import populate_databases
 from databases import now, sql
 from grants import populate_grants, populate_keys
 from history_forms import populate_history
@@ -340,6 +341,8 @@ def record(name, node):
         populate_volume_use(node)
     elif name.startswith("apps"):
         populate_apps(node)
+    elif name.startswith("databases"):
+        populate_databases(node)
     elif name.startswith("bindings"):
         populate_bindings(node)
     elif name.startswith("keys"):
