@@ -18,11 +18,11 @@ pub fn lock(name: &str) -> Outcome<File> {
 
 /// Installs the tools ahead of time, during the build. Each step still checks for the ones it needs.
 pub fn install_all() -> Outcome {
-    // Ceph, Gitea, llama.cpp and Meilisearch are large, and no default step needs them.
+    // Ceph, Gitea, llama.cpp, Meilisearch and MongoDB are large, and no default step needs them.
     let names = PACKAGES.iter().map(|(program, _)| *program);
     optional(programs(&Vec::from_iter(names.filter(|name| !name.starts_with("ceph")))))?;
     let names = CONDA.iter().map(|(program, _)| *program);
-    let names = names.filter(|name| !["gitea", "llama-server", "meilisearch"].contains(name));
+    let names = names.filter(|name| !["gitea", "llama-server", "meilisearch", "mongod"].contains(name));
     optional(programs(&Vec::from_iter(names)))?;
     optional(clients::python())?;
     optional(console::scripts())?;
