@@ -265,7 +265,7 @@ async fn prepare(
     let title = survey
         .title
         .iter()
-        .map(|title| format!("skipped the title {title:?}; if it is the header, pass --header-line 1"));
+        .map(|title| format!("skipped the title {title}; if it is the header, pass --header-line 1"));
     let mut notes = Vec::from_iter(title);
     let mut rules = Vec::new();
     for (column, name) in survey.columns.iter().enumerate() {

@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::io::{BufReader, Cursor, Read};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use stead_cli::output::count;
 use stead_database::{Error, MAX_VALUE_BYTES};
 
 const MAX_COLUMNS: usize = 2000;
@@ -90,7 +91,7 @@ pub struct TableFile {
     /// The separator of CSV fields. A JSON file has a comma.
     pub delimiter: u8,
     pub is_json: bool,
-    /// The start of the text above a detected header.
+    /// A description of the text above a detected header.
     pub title: Option<String>,
     /// The first record of a CSV file without a header.
     first_row: Option<(u64, Vec<String>)>,
@@ -143,11 +144,19 @@ fn used_fields(fields: &[String]) -> usize {
     last.map_or(0, |index| index + 1)
 }
 
-/// The first line of the text above a header, apart from a declaration of the separator.
+/// Describes the text above a header, apart from a declaration of the separator.
 fn title(skipped: &[u8], delimiter: u8) -> Option<String> {
     let text = String::from_utf8_lossy(skipped);
-    let mut lines = text.split(['\r', '\n']).map(|line| line.trim_matches([char::from(delimiter), '"', ' ']));
-    lines.find(|line| !line.is_empty() && !line.starts_with("sep=")).map(|line| format!("{line:.40}"))
+    let lines = text.split(['\r', '\n']).map(|line| line.trim_matches([char::from(delimiter), '"', ' ']));
+    let mut lines = lines.filter(|line| !line.is_empty() && !line.starts_with("sep="));
+
+    let first = lines.next()?;
+    let start = format!("{first:.40}");
+    let ellipsis = if start.len() < first.len() { "..." } else { "" };
+    Some(match lines.count() {
+        0 => format!("{start:?}{ellipsis}"),
+        more => format!("{start:?}{ellipsis} and {} below it", count(more as u64, "line")),
+    })
 }
 
 /// Reads the start of the text, for detection.

@@ -26,7 +26,7 @@ use stead_runtime::blocking;
 pub struct OperationResults {
     /// One result for each operation.
     pub results: Vec<Value>,
-    /// The indexes in `results` of the lists that have more entries than their `limit`. Absent if there is none.
+    /// The indexes in `results` of the lists that exceed their `limit`, or omit rolled-up points. Absent if there is none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub truncated: Vec<u64>,
 }

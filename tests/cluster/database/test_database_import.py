@@ -90,6 +90,11 @@ def test_whole_prices_may_have_cents_or_not(load):
     assert load.rows("price\n0\n12.50\n0.00\n5\n5.00\n") == [[0], [12.5], [0], [5], [5]]
 
 
+def test_versions_keep_their_zeros(load):
+    assert load.rows("Python version,conversion\n3.9,3.9\n3.10,3.10\n") == [["3.9", 3.9], ["3.10", 3.1]]
+    assert 'column "Python version": stored as text' in load.notes
+
+
 def test_a_code_in_an_existing_numeric_column_is_named(load):
     assert load.rows("zip\n01234\n", columns="zip integer") == [[1234]]
     assert 'column "zip": "01234" in line 2 looks like a code' in load.notes
@@ -121,6 +126,7 @@ def test_no_row_is_mistaken_for_a_title_or_a_header(load):
     assert load.rows("page title\nHome|Shop\nCart|Shop\n") == [["Home|Shop"], ["Cart|Shop"]]
     assert load.rows("full name\na;b\nc;d\n") == [["a;b"], ["c;d"]]
     assert load.rows("Staff list\nname,city\nAda,Oslo\n") == [["Ada", "Oslo"]]
+    assert "--header-line" in load.error("name,,\nAda,,\nBob,x,y\nCy,z,w\n")
     assert "--header-line" in load.error("address\nMain Street 1,Berlin\nSide Street 2,Bonn\n")
     assert load.rows("country,2029,2030\nNO,1,2\n") == [["NO", 1, 2]]
     for content in ("name\nSmith, Ada\nJones, Ben\n", "a,b\nx,y,z\nu,v,w\n", "amount\n1,5\n2,5\n"):

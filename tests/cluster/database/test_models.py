@@ -378,3 +378,9 @@ def test_a_number_in_a_path_is_an_index_or_a_member(db):
     assert db.run("doc.delete", collection="c", filter={"p.0.0": {"$exists": False}}) == {"deleted": 1}
     assert find(filter={"p" + ".0" * 6: 1}) == []
     assert "numbers in a path" in db.refused({"op": "doc.count", "collection": "c", "filter": {"p" + ".0" * 7: 1}})
+
+
+def test_a_patch_refuses_update_operators(db):
+    db.run("doc.put", collection="c", documents=[{"_id": "a", "n": 1}])
+    assert "$inc" in db.refused({"op": "doc.patch", "collection": "c", "id": "a", "patch": {"$inc": {"n": 1}}})
+    assert db.run("doc.get", collection="c", id="a") == {"_id": "a", "n": 1}

@@ -198,3 +198,9 @@ def test_indexes_keep_the_options_that_are_not_repeated(db):
     db.command("doc", "index", "people", "email", "--unique")
     db.command("doc", "index", "people", "email")
     db.refused({"op": "doc.put", "collection": "people", "documents": [{"email": "a"}] * 2}, status=409)
+
+
+def test_a_raw_query_reports_the_rollups_that_it_omits(rolled):
+    query = {"op": "series.query", "measurement": "m"}
+    queries = [query, {**query, "aggregate": "sum"}, {**query, "from": "1h"}]
+    assert rolled.user.json(f"databases/{rolled.name}/transaction", queries)["truncated"] == [0]

@@ -305,3 +305,12 @@ def test_a_trigger_checks_the_results_of_a_query_for_overflow(api):
         create trigger copy after insert on n begin insert into squares select a * a from n; end""")
     assert api.error("insert into n values (?)", 2**32) == "22003"
     assert api("insert into n values (3); select * from squares") == [[9]]
+
+
+def test_text_in_a_sum_must_be_a_number(api):
+    api("create table amounts (x text); insert into amounts values ('900'), (' 1.5'), (null)")
+    assert api("select sum(x), max(abs(x)) from amounts") == [[901.5, 900]]
+
+    api("insert into amounts values ('12,426')")
+    for function in ("sum", "avg", "total", "abs", "round"):
+        assert api.error(f"select {function}(x) from amounts") == "22P02"

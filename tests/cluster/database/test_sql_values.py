@@ -180,6 +180,15 @@ def test_a_json_index_from_another_interface_is_used_while_no_key_can_repeat(ser
     same(pair, query)
 
 
+def test_a_member_beside_a_number_compares_as_one(pair):
+    pair.execute("create table t (j jsonb)", """insert into t values ('{"p": "9"}'), ('{"p": 500}'), ('{}')""")
+    assert pair.stead.execute("select j ->> 'p' from t where j ->> 'p' > 100").fetchall() == [("500",)]
+
+    pair.execute("""insert into t values ('{"p": "many"}')""")
+    assert_both_fail(pair, "delete from t where j ->> 'p' > 100")
+    assert_both_fail(pair, "select sum(j ->> 'p') from t")
+
+
 def test_json_keys_and_casts(pair):
     pair.execute(
         "create table t (j json, b jsonb, x text)",

@@ -22,6 +22,9 @@ const NUMBER_SHARE: u64 = 5;
 /// The labels of a last row that sums up the others.
 const TOTALS: [&str; 6] = ["total", "totals", "grand total", "sum", "summe", "gesamt"];
 
+/// Only the name of its column tells the version `3.10` from a price.
+const VERSIONS: [&str; 2] = ["version", "release"];
+
 /// The first value of some kind.
 #[derive(Default)]
 struct Example(Option<(u64, String)>);
@@ -55,6 +58,7 @@ struct Profile {
     evidence: [Example; 2],
     ambiguous: [Example; 2],
     identifier: Example,
+    trailing_zero: Example,
     plus: Example,
     spaces: Example,
     inexact: Example,
@@ -116,6 +120,7 @@ impl Profile {
             }
         }
         self.identifier.offer(number.is_identifier(), line, text);
+        self.trailing_zero.offer(text.contains('.') && text.trim_end().ends_with('0'), line, text);
         self.plus.offer(number.has_plus && number.unit.is_none(), line, text);
         self.spaces.offer(number.has_spaces(), line, text);
         self.unit = self.unit.or(number.unit);
@@ -274,10 +279,14 @@ impl Survey {
         let (profile, notation) = (&self.profiles[column], self.notation(column));
         let because =
             |applies: bool, example: &Example, reason: &str| example.because(reason).filter(|_| applies);
+        let name = self.columns[column].to_ascii_lowercase();
+        let is_version =
+            name.split(|letter: char| !letter.is_ascii_alphabetic()).any(|word| VERSIONS.contains(&word));
         let is_signed = profile.has_negative || profile.has_fraction;
         let ambiguous = profile.first_ambiguous().filter(|_| notation.mark.is_none());
         because(true, &profile.other, "is not a number")
             .or_else(|| because(true, &profile.identifier, "looks like a code"))
+            .or_else(|| because(is_version, &profile.trailing_zero, "looks like a version"))
             .or_else(|| because(!is_signed, &profile.plus, "looks like a telephone number"))
             .or_else(|| because(true, &profile.json_string, "is a JSON string"))
             .or_else(|| because(true, &profile.inexact, "cannot be stored exactly"))

@@ -119,9 +119,9 @@ impl Layout {
         let has_digit = header.iter().any(|name| name.contains(|character: char| character.is_ascii_digit()));
         let has_plain_separator = self.delimiter == b',' || width > 2 && self.delimiter != b'|';
         let is_distinct = has_gap
-            || title.len() > 1
             || has_figures && (width > 2 || !is_figure(&header[1]))
-            || has_plain_separator && !self.is_padded && !has_digit;
+            || titles.len() == 1 && title.len() > 1
+            || titles.len() == 1 && has_plain_separator && !self.is_padded && !has_digit;
 
         titles.iter().all(is_title) && is_distinct
     }

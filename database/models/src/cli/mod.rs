@@ -78,6 +78,12 @@ async fn send(client: &Client, database: &str, operation: impl Serialize) -> Res
 
 /// Names the option that reads the rest of a truncated list.
 fn note_truncated(operation: &Json, result: &Json) {
+    if operation["op"] == "series.query" {
+        return output::notice(
+            "note: some points of this range were rolled up; add --every or --aggregate to include them",
+        );
+    }
+
     let count = result.as_array().map_or(0, Vec::len) as u64;
     let next = operation["offset"].as_u64().unwrap_or(0) + count;
 
@@ -103,7 +109,7 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
             for index in response.truncated {
                 let number = index + 1;
                 output::notice(format_args!(
-                    "note: operation {number} has more results; raise its limit or offset"
+                    "note: operation {number} has more results; raise its limit or offset, or aggregate its rollups"
                 ));
             }
             return status;

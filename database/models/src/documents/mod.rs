@@ -276,12 +276,21 @@ pub struct DocPatch {
     pub(crate) filter: Option<Object>,
 }
 
+/// A merge patch would store MongoDB's update operators as members.
+const UPDATE_OPERATORS: &str = "$set $unset $setOnInsert $inc $mul $min $max $rename $currentDate $push $pop $pull $pullAll $addToSet $bit";
+
 impl DocPatch {
     pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
         require_target(&self.id, &self.filter)?;
         if self.patch.contains_key(ID) {
             return Err(Error::invalid("a patch cannot change _id"));
         }
+        if let Some(name) = UPDATE_OPERATORS.split(' ').find(|name| self.patch.contains_key(*name)) {
+            return Err(Error::invalid(format!(
+                "a patch cannot use {name}; give the new members, as in a JSON merge patch"
+            )));
+        }
+
         let mut selection = Selection::new(db, &self.collection, self.id.as_deref(), self.filter.as_ref())?;
         let patch = bind(&mut selection.parameters, Value::Text(to_stored(self.patch.clone())?));
         match (selection.change(db, "UPDATE", &format!("SET doc = json_patch(doc, {patch})"))?, &self.id) {

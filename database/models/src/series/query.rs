@@ -111,7 +111,12 @@ impl SeriesQuery {
             let (id, key): (i64, (String, _)) = (series.get(0)?, (series.get(1)?, tags));
             let (first, last) = match aggregate {
                 Some(_) => self.whole_rollups(db, id, (first, last), bucket)?,
-                None => (first, last),
+                None => {
+                    if db.prepare_cached(OVERLAPPING_ROLLUPS)?.exists((id, first, last))? {
+                        db.is_truncated.set(true);
+                    }
+                    (first, last)
+                }
             };
 
             let mut buckets = groups.remove(&key).unwrap_or_default();

@@ -123,6 +123,9 @@ impl Analyzer<'_> {
         }
         let mut values = self.operands(exprs)?;
         self.check_call(&listed_name, &mut values)?;
+        if is_any(&call.name, "sum avg total abs sign round trunc ceil ceiling floor") {
+            self.each(&mut values, |this, value| Ok(this.text_as_number(value)))?;
+        }
         if self.postgres {
             self.window_count(&mut call, &mut values);
         }

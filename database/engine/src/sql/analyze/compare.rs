@@ -191,6 +191,7 @@ impl Analyzer<'_> {
                     Err(_) if is_equality && !this.postgres => value,
                     converted => converted?,
                 },
+                _ if value.json.is_some() => this.text_as_number(value),
                 _ => this.checked(value)?,
             };
             Ok(if kind == Kind::Float { this.plain(value) } else { value })
@@ -207,6 +208,15 @@ impl Analyzer<'_> {
             })?,
         }
         Ok(())
+    }
+
+    /// Text that is used as a number must be one. SQLite would read `12,426` as 12, or rank it above all numbers.
+    pub fn text_as_number(&mut self, value: Typed) -> Typed {
+        let is_text = value.kind == Kind::Text && value.declared || self.postgres && value.json.is_some();
+        if !is_text || self.place != Place::Statement {
+            return value;
+        }
+        Typed::new(self.edit(format!("stead_text_number({})", value.sql)), Kind::Any, false)
     }
 
     fn compare_as(&mut self, values: &mut [Typed], kind: Kind, declared: bool) -> Result<()> {

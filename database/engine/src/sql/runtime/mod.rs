@@ -176,6 +176,10 @@ const FUNCTIONS: &[(&str, &[i32], Function)] = &[
     }),
     ("stead_millionths", &[1], |values| math::millionths(&values[0]).map(Value::Integer)),
     ("stead_libm", &[2], |values| libm::apply(string(&values[0])?, math::float(&values[1])?)),
+    ("stead_text_number", &[1], |values| match take(values) {
+        Value::Text(text) => Type::Int8.parse(&text).or_else(|_| Type::Float8.parse(&text)),
+        value => Ok(value),
+    }),
     ("stead_other_spelling", &[3], |values| {
         match comparable(values[0].clone(), kind(&values[1])?).is_ok_and(|key| key == values[0]) {
             true => Err(Error::new("0A000", string(&values[2])?)),
