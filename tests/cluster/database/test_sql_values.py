@@ -185,8 +185,9 @@ def test_a_member_beside_a_number_compares_as_one(pair):
     assert pair.stead.execute("select j ->> 'p' from t where j ->> 'p' > 100").fetchall() == [("500",)]
 
     pair.execute("""insert into t values ('{"p": "many"}')""")
-    assert_both_fail(pair, "delete from t where j ->> 'p' > 100")
-    assert_both_fail(pair, "select sum(j ->> 'p') from t")
+    for statement in ("delete from t where j ->> 'p' > 100", "select sum(j ->> 'p') from t"):
+        with pytest.raises(psycopg.errors.InvalidTextRepresentation):
+            pair.stead.execute(statement)
 
 
 def test_json_keys_and_casts(pair):

@@ -112,7 +112,7 @@ def test_a_transaction_names_each_truncated_operation(node):
 
     done = piped(node, json.dumps(operations), "transaction", db.name)
     assert len([json.loads(line) for line in done.stdout.splitlines()]) == 4
-    assert notes(done) == ["note: operation 2 has more results; raise its limit or offset"]
+    assert notes(done) == ["note: operation 2 has more results; raise its limit or offset, or aggregate its rollups"]
     assert json.loads(piped(node, json.dumps(operations), "transaction", db.name, "--json").stdout)["truncated"] == [1]
 
 
