@@ -101,11 +101,15 @@ impl Translator {
     }
 
     /// The triggers and conflict clauses of the current schema.
-    pub(super) fn survey(&mut self, connection: &Connection) -> Result<Arc<Survey>, Error> {
+    pub(super) fn survey(
+        &mut self,
+        connection: &Connection,
+        registry: &stead_module::Registry,
+    ) -> Result<Arc<Survey>, Error> {
         if let Some(survey) = &self.survey {
             return Ok(survey.clone());
         }
-        Ok(self.survey.insert(Arc::new(Survey::load(connection)?)).clone())
+        Ok(self.survey.insert(Arc::new(Survey::load(connection, registry)?)).clone())
     }
 
     fn validate(&mut self, connection: &Connection) -> rusqlite::Result<()> {

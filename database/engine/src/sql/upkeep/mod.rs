@@ -9,6 +9,7 @@ use crate::script::tokens;
 use crate::{Context, Error, keyword};
 use replace::Replacement;
 use rusqlite::Connection;
+use stead_module::Registry;
 
 /// A declaration of code that runs before each SQL statement that can insert or update rows of a table.
 #[derive(Clone, Copy, Debug)]
@@ -34,6 +35,8 @@ struct Trigger {
 
 /// The parts of a schema that make a statement do more than its text says.
 pub struct Survey {
+    /// The guards of the tables that exist. Searching the registry for each statement would slow inserts.
+    guards: Vec<TableGuard>,
     triggers: Vec<Trigger>,
     /// Whether a constraint or a user's trigger has a `REPLACE` clause.
     replaces: bool,
@@ -44,14 +47,21 @@ fn is_internal(trigger: &str) -> bool {
 }
 
 impl Survey {
-    pub fn load(db: &Connection) -> Result<Self, Error> {
+    pub fn load(db: &Connection, registry: &Registry) -> Result<Self, Error> {
+        let mut guards = Vec::new();
+        for (_, guard) in registry.declared::<TableGuard>() {
+            if db.table_exists(Some("main"), guard.table)? {
+                guards.push(*guard);
+            }
+        }
+
         let mut select = db.prepare_cached(
             "SELECT type = 'trigger', name, tbl_name, sql
              FROM (SELECT * FROM main.sqlite_schema UNION ALL SELECT * FROM temp.sqlite_schema)
              WHERE type = 'trigger' OR type = 'table' AND sql LIKE '%conflict%replace%'",
         )?;
         let mut rows = select.query([])?;
-        let mut survey = Self { triggers: Vec::new(), replaces: false };
+        let mut survey = Self { guards, triggers: Vec::new(), replaces: false };
 
         while let Some(row) = rows.next()? {
             let name: String = row.get(1)?;
@@ -101,8 +111,8 @@ impl Upkeep {
             return Ok(None);
         };
 
-        let survey = db.translator.borrow_mut().survey(db)?;
-        let declared = primary.databases.host.registry().declared::<TableGuard>().map(|(_, guard)| *guard);
+        let survey = db.translator.borrow_mut().survey(db, primary.databases.host.registry())?;
+        let declared = survey.guards.iter().copied();
         let guards =
             declared.filter(|guard| writes_to(sql, guard.table) || survey.triggers_write_to(guard.table));
         Ok(Some(Self { guards: guards.collect(), replacement: Replacement::plan(db, &survey, sql)? }))
