@@ -1,7 +1,7 @@
 //! Carries published messages to the other nodes.
 //!
-//! A message is sent once. If a node does not confirm it, the node is told so as soon as it responds again, and
-//! disconnects the subscribers that may have missed it. That is how a Redis client learns of a gap.
+//! Delivery is at most once. If a node does not acknowledge a message, the sender reports the loss when that node is
+//! reachable again. The node then disconnects the affected subscribers, so that their clients detect the gap.
 
 use crate::args::integer;
 use crate::broker::{Broker, Message, Origin};

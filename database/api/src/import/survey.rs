@@ -403,7 +403,6 @@ impl Survey {
             (&profile.swallowed_row, "spans lines that look like rows; check for stray quotes"),
             (&profile.total, "may label a row of totals, which was imported like the others"),
         ];
-        let note = |(example, doubt): (&Example, &str)| Some(format!("{} {doubt}", example.describe()?));
-        doubts.into_iter().filter_map(note).collect()
+        doubts.into_iter().filter_map(|(example, doubt)| example.because(doubt)).collect()
     }
 }

@@ -61,8 +61,7 @@ const FUNCTIONS: &[(&str, &[i32], Function)] = &[
     // (value, type)
     ("stead_canonical", &[2], |values| Ok(canonical(take(values), kind(&values[1])?))),
     ("stead_is_canonical", &[2], |values| {
-        let key = comparable(values[0].clone(), kind(&values[1])?);
-        Ok(Value::Integer(key.is_ok_and(|key| key == values[0]).into()))
+        Ok(Value::Integer(is_canonical(&values[0], kind(&values[1])?).into()))
     }),
     ("stead_key", &[2], |values| comparable(take(values), kind(&values[1])?)),
     ("stead_sort_key", &[2], |values| {
@@ -180,11 +179,9 @@ const FUNCTIONS: &[(&str, &[i32], Function)] = &[
         Value::Text(text) => Type::Int8.parse(&text).or_else(|_| Type::Float8.parse(&text)),
         value => Ok(value),
     }),
-    ("stead_other_spelling", &[3], |values| {
-        match comparable(values[0].clone(), kind(&values[1])?).is_ok_and(|key| key == values[0]) {
-            true => Err(Error::new("0A000", string(&values[2])?)),
-            false => Ok(take(values)),
-        }
+    ("stead_other_spelling", &[3], |values| match is_canonical(&values[0], kind(&values[1])?) {
+        true => Err(Error::new("0A000", string(&values[2])?)),
+        false => Ok(take(values)),
     }),
     ("stead_new_key", &[2], |values| keys::new_key(take(values), kind(&values[1])?)),
     // Like `stead_plain`, but it keeps the digits that no number holds.
@@ -217,6 +214,10 @@ fn out_of_range(name: &str) -> Error {
 /// The error for a value that PostgreSQL handles and Stead does not.
 fn refusal(subject: &str) -> Error {
     Error::new("0A000", format!("{subject} is not supported"))
+}
+
+fn is_canonical(value: &Value, kind: Kind) -> bool {
+    comparable(value.clone(), kind).is_ok_and(|key| key == *value)
 }
 
 fn failure(error: Error) -> rusqlite::Error {
