@@ -123,15 +123,19 @@ function basics(page) {
 }
 
 /**
- * The old process still knows this session. The new one does not, and refuses or redirects plain HTTP if it uses TLS.
+ * The new process reports another start time, or refuses or redirects plain HTTP if it uses TLS.
  * @param {Page} page
  */
-async function restart({ kit: { path, post }, signal }) {
+async function restart({ kit: { get, path, post }, signal }) {
+  const { started } = await get(path('node', 'restart'), signal);
   await post(path('node', 'restart'));
   for (let poll = 0; poll < RESTART_POLLS && !signal.aborted; poll += 1) {
     await new Promise((resolve) => { setTimeout(resolve, RESTART_POLL_MS); });
     const response = await fetch(path('node', 'restart'), { cache: 'no-store', redirect: 'manual' }).catch(() => undefined);
     if (response?.type === 'opaqueredirect' || response?.status === 400 || response?.status === 401) return true;
+
+    const node = response?.ok ? await response.json().catch(() => undefined) : undefined;
+    if (node && node.started !== started) return true;
   }
   return false;
 }

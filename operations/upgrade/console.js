@@ -67,7 +67,6 @@ export default async function upgrade({ root, signal, kit }) {
       field('Soak time in seconds', 'soak', { ...seconds, value: 30 }, 'How long each node must stay healthy.'),
       field('Health timeout in seconds', 'timeout', { ...seconds, value: 600 }, 'A node that takes longer rolls back.'),
       checkbox('Allow downtime if the cluster cannot lose a node', 'downtime'),
-      h('p', { class: 'quiet' }, 'You must sign in again when this node restarts. The upgrade continues meanwhile.'),
       progress,
     ], 'Start upgrade', async (/** @type {Record<string, string>} */ values, /** @type {HTMLFormElement} */ element) => {
       const downtime = { allow_downtime: Boolean(values.downtime) };
@@ -124,7 +123,7 @@ export default async function upgrade({ root, signal, kit }) {
     if (signal.aborted) return;
     try {
       if (!document.hidden) {
-        // A restart ends the node's sessions. Unlike `get`, this returns to the page after the sign-in.
+        // Unlike `get`, this returns to the page after a sign-in.
         const response = await fetch(url, { signal, cache: 'no-store' });
         if (response.status === 401) {
           location.assign('/signin?next=/upgrade');

@@ -22,6 +22,7 @@ mod profile;
 mod resource;
 mod secrets;
 mod sentences;
+mod sign_outs;
 mod signin;
 pub mod store;
 mod suspension;
@@ -37,6 +38,7 @@ pub use external::{PasswordProvider, Person};
 pub use monitor::{FailedSignIns, Request, UnblockSignIns};
 pub use profile::Profile;
 pub use secrets::Secret;
+pub use sign_outs::ConsoleSession;
 pub use stead_module::auth::directory::*;
 pub use tenants::Rotated;
 pub use users::{UserChange, check_name};
@@ -65,6 +67,7 @@ pub struct Accounts {
     hashing: Semaphore,
     /// Serializes writes of the keyring file.
     keyring_file: parking_lot::Mutex<()>,
+    sign_outs: sign_outs::Pending,
 }
 
 /// Adds the state, settings, actions and error codes to the manifest of the `identity` module.
@@ -97,10 +100,12 @@ impl Accounts {
             store: Store::new(host),
             hashing: Semaphore::new(password::CONCURRENT_HASHES),
             keyring_file: Default::default(),
+            sign_outs: sign_outs::Pending::load(host.data()),
         });
         keys::start(&accounts);
         grants::start(&accounts);
         counters::start(host);
+        sign_outs::start(&accounts);
         monitor::start(&accounts)?;
         host.provide(accounts.clone());
         Ok(accounts)

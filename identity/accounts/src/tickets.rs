@@ -11,7 +11,7 @@ const MAX_TOKEN_BYTES: usize = 16 << 10;
 /// The lifetime of a mark. It must outlast the account, because expired tickets are removed.
 pub const MARK_SECONDS: i64 = 100 * 365 * 86_400;
 
-/// An invitation, an approved device, a used challenge, or the mark of a suspension or a password reset.
+/// An invitation, an approved device, a used challenge, a sign-out, or the mark of a suspension or a password reset.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Ticket {
     /// The purpose, and a keyed hash of the value.

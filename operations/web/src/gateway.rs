@@ -1,25 +1,17 @@
 //! The gateway: what it is made of, and its listener.
 
 use crate::assets::Assets;
-use crate::{Answer, Backend, SignIn, Who};
+use crate::one_time::OneTimeTokens;
+use crate::sessions::Sessions;
+use crate::{Answer, Backend};
 use async_trait::async_trait;
 use http::Request;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_auth::Identity;
-use stead_module::Registry;
+use stead_module::{Failure, Host};
 use stead_net::listen::{self, Body, ListenOptions, Peer, Runtime, Service};
 use stead_net::{Gateway, Listener};
 use stead_objects::ReadContext;
-
-/// Settings of the console.
-#[derive(Clone, Debug, Default)]
-pub struct WebOptions {
-    /// Host names besides loopback's and addresses under which the console may be asked for.
-    pub hosts: Vec<String>,
-    /// The access key of the node's administrator, in whose name [`Who::Owner`] acts.
-    pub owner_key: String,
-}
 
 /// The console. Cheap to clone.
 #[derive(Clone)]
@@ -28,38 +20,30 @@ pub struct Web(pub(crate) Arc<Inner>);
 pub(crate) struct Inner {
     pub(crate) context: ReadContext,
     pub(crate) backend: Arc<dyn Backend>,
-    pub(crate) doors: SignIn,
-    pub(crate) options: WebOptions,
+    pub(crate) sessions: Arc<Sessions>,
+    pub(crate) tokens: Arc<OneTimeTokens>,
+    /// The host names that the console accepts, besides `localhost` and IP addresses.
+    pub(crate) hosts: Vec<String>,
     pub(crate) assets: Assets,
-    /// The cookie's name. Cookies know no ports, so two nodes on one machine need two names.
+    /// The cookie's name. Cookies ignore ports, so two clusters on one machine need different names.
     pub(crate) cookie: String,
 }
 
 impl Web {
-    /// Creates a console that calls `backend` and shows the pages of `modules`.
-    pub fn new(
-        context: ReadContext,
-        backend: Arc<dyn Backend>,
-        doors: SignIn,
-        options: WebOptions,
-        modules: Registry,
-    ) -> Self {
-        let cookie = format!("stead-{}", context.node.short());
-        Self(Arc::new(Inner { context, backend, doors, options, assets: Assets::new(modules), cookie }))
-    }
+    /// Creates a console that calls `backend`, and shows the pages of the node's modules.
+    pub fn start(host: &Host, backend: Arc<dyn Backend>, hosts: Vec<String>) -> Result<Self, Failure> {
+        let context = host.context().read_only().clone();
+        let cluster = context.secrets.sign("console cookie name", b"");
 
-    /// The current root access key.
-    pub(crate) fn owner_key(&self) -> String {
-        self.0.context.credentials().successor(&self.0.options.owner_key)
-    }
-
-    /// The identity behind a session; `None` where its key was revoked.
-    pub(crate) fn identity(&self, who: &Who) -> Option<Arc<Identity>> {
-        let find = |key: &str| self.0.context.credentials().find_in_any_tenant(key).ok();
-        match who {
-            Who::Key(key) => find(key),
-            Who::Owner => Some(find(&self.owner_key()).unwrap_or_else(|| Identity::local("root"))),
-        }
+        Ok(Self(Arc::new(Inner {
+            context,
+            backend,
+            sessions: Sessions::start(host)?,
+            tokens: OneTimeTokens::start(host),
+            hosts,
+            assets: Assets::new(host.registry().clone()),
+            cookie: format!("stead-{}", hex::encode(&cluster[..6])),
+        })))
     }
 }
 

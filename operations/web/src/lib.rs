@@ -1,7 +1,7 @@
 //! The web console: static pages, sign-in by access key or one-time link, cookie sessions, and API forwarding.
 //!
-//! Owns: the pages (`operations/web/assets`, embedded in the binary), [`SignIn`] (links and sessions, in memory
-//! only), and what a browser must be told so that nothing stored here can act in the console's name
+//! Owns: the pages (`operations/web/assets`, embedded in the binary), sign-in links and session
+//! cookies, and what a browser must be told so that nothing stored here can act in the console's name
 //! ([`headers`]).
 //! Promises: without a session nothing but the sign-in page is answered; whatever changes something needs
 //! the session's own token besides the cookie and comes from this very origin; after sign-out the cookie is
@@ -14,7 +14,6 @@ mod backend;
 mod bucket_config;
 mod challenge;
 mod compression;
-mod follow;
 mod gateway;
 mod guard;
 pub mod headers;
@@ -22,12 +21,13 @@ mod hosts;
 mod module;
 mod navigation;
 mod novnc;
+mod one_time;
 mod service;
+mod sessions;
 mod signin;
 mod standard_ports;
 mod usage;
 
 pub use backend::{Answer, Backend, Failure, boxed};
-pub use gateway::{Web, WebGateway, WebOptions};
+pub use gateway::{Web, WebGateway};
 pub use module::{WebModule, sign_in_link};
-pub use signin::{Link, SignIn, Who};

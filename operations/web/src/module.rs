@@ -1,11 +1,11 @@
 //! The web console.
 
+use crate::one_time::{Kind, OneTimeTokens};
 use crate::standard_ports::{self, PortStatus};
-use crate::{Answer, Backend, SignIn, Web, WebGateway, WebOptions, Who, boxed, bucket_config, hosts, usage};
+use crate::{Answer, Backend, Web, WebGateway, boxed, bucket_config, hosts, usage};
 use http::{Request, Response, StatusCode};
 use std::sync::Arc;
 use stead_auth::{Caller, Identity};
-use stead_event::Timestamp;
 use stead_module::api::{
     Access, ApiContext, ApiError, Extension, InProcessApi, Json, TokenExpiry, post, wire,
 };
@@ -23,7 +23,7 @@ stead_module::settings! {
     }
 }
 
-/// The web console. Register it after the API module.
+/// The web console. Register it after the API and identity modules.
 pub struct WebModule;
 
 #[async_trait]
@@ -46,19 +46,12 @@ impl Module for WebModule {
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
-        let context = host.context().read_only();
-        let sign_in = SignIn::new(context.clone());
-        let options = WebOptions {
-            hosts: host.settings::<Settings>()?.hosts,
-            owner_key: host.root_access_key().to_owned(),
-        };
         let api = ApiBackend(host.require()?);
-        let web = Web::new(context.clone(), Arc::new(api), sign_in.clone(), options, host.registry().clone());
+        let web = Web::start(host, Arc::new(api), host.settings::<Settings>()?.hosts)?;
         let listener = host.listener()?;
         standard_ports::start(host, web.clone(), &listener)?;
         let gateway = WebGateway::new(web, host.runtime(), host.listen_options().drain);
         host.serve("web", Arc::new(gateway).serve(listener));
-        host.provide(Arc::new(sign_in));
         usage::start(host);
         hosts::start(host);
         Ok(())
@@ -95,7 +88,7 @@ async fn link(
 
 /// Creates a one-time link that signs a browser in as `identity`.
 pub fn sign_in_link(context: &ApiContext, identity: &Identity) -> Result<wire::ConsoleLink, ApiError> {
-    let sign_in = context.service::<SignIn>()?;
+    let tokens = context.service::<OneTimeTokens>()?;
     let Some(url) = context.node().facts().endpoints.remove("web") else {
         return Err(ApiError::new(StatusCode::NOT_FOUND, codes::START, "this node has no web console"));
     };
@@ -106,14 +99,12 @@ pub fn sign_in_link(context: &ApiContext, identity: &Identity) -> Result<wire::C
         true => without_port(&url),
         false => &url,
     };
-    let link = sign_in.link(match identity.access_key.as_str() {
-        // Callers on the control socket have no key.
-        "" => Who::Owner,
-        key => Who::Key(key.to_owned()),
-    });
+
+    // Callers on the control socket have an empty key, which stands for the owner.
+    let (token, expires) = tokens.issue(Kind::Link, &identity.access_key);
     Ok(wire::ConsoleLink {
         // Browsers do not send the fragment, so the token stays out of request logs.
-        url: format!("{url}/signin#{}", link.token),
-        expires: Timestamp::from_micros(link.expires_micros),
+        url: format!("{url}/signin#{token}"),
+        expires,
     })
 }

@@ -1,45 +1,34 @@
 //! Requests: pages and files, the session, and what goes on to the API.
 
 use crate::assets::Assets;
-use crate::challenge::KeyProof;
-use crate::follow::Following;
 use crate::navigation::{self, Navigation};
-use crate::signin::Session;
+use crate::one_time::Kind;
+use crate::sessions::{Refusal, Session, SignedIn};
+use crate::signin::is_https;
 use crate::{Answer, Web, boxed, guard, headers};
 use bytes::Bytes;
 use http::header::{
-    AUTHORIZATION, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, COOKIE, HeaderValue, LOCATION, SET_COOKIE,
-    VARY,
+    AUTHORIZATION, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, COOKIE, HeaderValue, LOCATION, VARY,
 };
 use http::request::Parts;
 use http::{Method, Request, Response, StatusCode};
-use http_body_util::{BodyExt, Full, Limited};
+use http_body::Frame;
+use http_body_util::{BodyExt, Full};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde::{Deserialize, Serialize};
-use std::sync::Arc;
+use serde::Serialize;
+use std::task::Poll;
 use stead_auth::Identity;
 use stead_auth::Permission;
 use stead_auth::access::{AccessRequest, Action};
-use stead_auth::identity::via;
 use stead_codes::{self as codes, Code};
 use stead_metrics::CompletedRequest;
 use stead_module::settings::{Effective, Section};
 use stead_module::{ConsolePublic, ConsoleSettings};
-use stead_net::listen::{Body, Peer, is_secure};
+use stead_net::listen::{Body, Peer};
 use stead_objects::Guarded;
 
-/// The largest body of a sign-in, in bytes.
-const SIGN_IN_BYTES: usize = 4096;
 const CHALLENGE: &str = "/session/challenge";
 const HTML: &str = "text/html; charset=utf-8";
-
-/// `POST /session`
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum SignInRequest {
-    Link { token: String },
-    Key(KeyProof),
-}
 
 /// `GET /session`
 #[derive(Serialize)]
@@ -80,14 +69,14 @@ struct Problem<'a> {
     next: &'a str,
 }
 
-fn answer(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> Response<Answer> {
+pub(crate) fn answer(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> Response<Answer> {
     let mut response = Response::new(boxed(Full::new(body.into())));
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
     response
 }
 
-fn problem(status: StatusCode, code: Code, detail: &str, next: &str) -> Response<Answer> {
+pub(crate) fn problem(status: StatusCode, code: Code, detail: &str, next: &str) -> Response<Answer> {
     let page = codes::page(code);
     let body = Problem {
         r#type: format!("urn:stead:{code}"),
@@ -107,13 +96,21 @@ fn redirect(to: &str) -> Response<Answer> {
     response
 }
 
-fn not_signed_in() -> Response<Answer> {
-    problem(
-        StatusCode::UNAUTHORIZED,
-        codes::UNSIGNED,
-        "you are not signed in, or your session has expired",
-        "sign in again",
-    )
+pub(crate) fn refuse(refusal: Refusal) -> Response<Answer> {
+    match refusal {
+        Refusal::SignedOut => problem(
+            StatusCode::UNAUTHORIZED,
+            codes::UNSIGNED,
+            "you are not signed in, or your session has expired",
+            "sign in again",
+        ),
+        Refusal::Unverified => problem(
+            StatusCode::SERVICE_UNAVAILABLE,
+            codes::UNAVAILABLE,
+            "this node cannot verify your session until it has caught up with the cluster",
+            "wait, or run `stead console` on this node for a new session",
+        ),
+    }
 }
 
 impl Web {
@@ -125,10 +122,7 @@ impl Web {
         let is_public_url =
             || self.0.assets.modules.console_url().is_some_and(|url| url.split("://").nth(1) == Some(host));
         let is_cluster_name = || guard::is_ours(host, self.0.assets.modules.cluster_name().as_slice());
-        guard::is_ours(host, &self.0.options.hosts)
-            || certificate().is_some()
-            || is_cluster_name()
-            || is_public_url()
+        guard::is_ours(host, &self.0.hosts) || certificate().is_some() || is_cluster_name() || is_public_url()
     }
 
     /// Whether a host name without a port is one under which Stead itself links to the console.
@@ -138,7 +132,7 @@ impl Web {
         let configured = configured.and_then(|all| ConsoleSettings::read(&all.values.get()).ok()?.url);
         let public_host = configured.and_then(|url| Some(url.parse::<http::Uri>().ok()?.host()?.to_owned()));
         let names = Vec::from_iter(modules.cluster_name().into_iter().chain(public_host));
-        guard::is_ours(name, &self.0.options.hosts) || guard::is_ours(name, &names)
+        guard::is_ours(name, &self.0.hosts) || guard::is_ours(name, &names)
     }
 
     /// The declaration that opens a path to requests without a session.
@@ -199,24 +193,28 @@ impl Web {
         {
             return answer(StatusCode::OK, crate::assets::SCRIPT, script);
         }
-        self.page(&parts)
+        self.page(&parts).await
     }
 
     /// Pages and files. All but the pages themselves is the same for everybody, and in the source.
-    fn page(&self, parts: &Parts) -> Response<Answer> {
+    async fn page(&self, parts: &Parts) -> Response<Answer> {
         let (path, assets) = (parts.uri.path(), &self.0.assets);
         if navigation::is_page(&assets.modules, path) {
-            return match self.user_of(parts) {
-                Some((identity, session)) => {
-                    let in_use = navigation::modules_in_use(&assets.modules, &self.0.context, &identity);
-                    let session = self.describe(&identity, &session);
-                    let links = Navigation::of(&assets.modules, &identity, &session, &in_use);
-                    match links.start.as_deref().filter(|start| path == "/" && *start != "/") {
-                        Some(start) => redirect(start),
-                        None => answer(StatusCode::OK, HTML, assets.index(path, &links)),
-                    }
+            return match self.user_of(parts).await {
+                Ok(user) => {
+                    let in_use = navigation::modules_in_use(&assets.modules, &self.0.context, &user.identity);
+                    let links =
+                        Navigation::of(&assets.modules, &user.identity, &self.describe(&user), &in_use);
+
+                    let mut response =
+                        match links.start.as_deref().filter(|start| path == "/" && *start != "/") {
+                            Some(start) => redirect(start),
+                            None => answer(StatusCode::OK, HTML, assets.index(path, &links)),
+                        };
+                    self.renew_cookie(&mut response, &user.session, is_https(parts));
+                    response
                 }
-                None => redirect(&match parts.uri.query() {
+                Err(_) => redirect(&match parts.uri.query() {
                     Some(query) => format!(
                         "/signin?next={}",
                         utf8_percent_encode(&format!("{path}?{query}"), NON_ALPHANUMERIC)
@@ -249,13 +247,6 @@ impl Web {
         response
     }
 
-    fn session_of(&self, parts: &Parts) -> Option<Session> {
-        let session = self.0.doors.session(guard::cookie(&parts.headers, &self.0.cookie)?)?;
-        // A revoked key's sessions are over.
-        self.identity(&session.who)?;
-        Some(session)
-    }
-
     /// `/session`: sign-in, who this is, sign-out.
     async fn session(&self, peer: Peer, parts: Parts, body: Body) -> Response<Answer> {
         if !guard::is_same_origin(&parts) {
@@ -263,12 +254,13 @@ impl Web {
         }
         match parts.method {
             Method::POST if parts.uri.path() == CHALLENGE => {
-                let body = serde_json::json!({ "challenge": self.0.doors.challenge() });
+                let (challenge, _) = self.0.tokens.issue(Kind::Challenge, "");
+                let body = serde_json::json!({ "challenge": challenge });
                 answer(StatusCode::OK, "application/json", body.to_string())
             }
             Method::POST => self.sign_in(peer, &parts, body).await,
-            Method::GET => self.who(&parts),
-            Method::DELETE => self.sign_out(&parts),
+            Method::GET => self.who(&parts).await,
+            Method::DELETE => self.sign_out(&parts).await,
             _ => problem(
                 StatusCode::METHOD_NOT_ALLOWED,
                 codes::INVALID,
@@ -278,87 +270,21 @@ impl Web {
         }
     }
 
-    async fn sign_in(&self, peer: Peer, parts: &Parts, body: Body) -> Response<Answer> {
-        // JSON cannot be sent by a form of another page without a question that is not answered here.
-        let json = parts
-            .headers
-            .get(CONTENT_TYPE)
-            .is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
-        let bytes = match Limited::new(body, SIGN_IN_BYTES).collect().await {
-            Ok(whole) if json => whole.to_bytes(),
-            _ => Bytes::new(),
+    async fn who(&self, parts: &Parts) -> Response<Answer> {
+        let user = match self.user_of(parts).await {
+            Ok(user) => user,
+            // Without a session, the response is empty rather than an error.
+            Err(Refusal::SignedOut) => return answer(StatusCode::OK, "application/json", "{}"),
+            Err(refusal) => return refuse(refusal),
         };
-        let (owner_key, context) = (self.owner_key(), &self.0.context);
-        let owner_key = Some(owner_key.as_str()).filter(|key| self.0.context.credentials().find(key).is_ok());
-        let entered = match serde_json::from_slice(&bytes) {
-            Ok(SignInRequest::Link { token }) => self.0.doors.enter(&token, owner_key),
-            Ok(SignInRequest::Key(proof)) => {
-                let (key, via) = (proof.access_key.clone(), via("web", peer));
-                if let Err(blocked) = context.check_throttle(&key, &via) {
-                    return problem(
-                        StatusCode::TOO_MANY_REQUESTS,
-                        codes::ACCESS_DENIED,
-                        &blocked.to_string(),
-                        "wait, and try again",
-                    );
-                }
-                let entered = self.0.doors.enter_with_key(proof);
-                context.record_attempt(&key, &via, entered.is_some());
-                match entered {
-                    None => return invalid_key(peer),
-                    entered => entered,
-                }
-            }
-            Err(_) => None,
-        };
-        let Some(entered) = entered else {
-            tracing::info!("rejected a used, expired or invalid sign-in link");
-            return problem(
-                StatusCode::FORBIDDEN,
-                codes::EXPIRED,
-                "this link has already been used or has expired",
-                "run `stead console` for a new one",
-            );
-        };
-        // Whoever signs in anew leaves the session of before.
-        if let Some(before) = guard::cookie(&parts.headers, &self.0.cookie) {
-            self.0.doors.leave(before);
-        }
-        let mut response = answer(StatusCode::OK, "application/json", "{}");
-        self.set_cookie(parts, &mut response, &entered.id, None);
+
+        let mut response = answer(StatusCode::OK, "application/json", self.describe(&user).to_string());
+        self.renew_cookie(&mut response, &user.session, is_https(parts));
         response
     }
 
-    /// `Secure` only over TLS: some browsers drop such a cookie on plain loopback.
-    fn set_cookie(&self, request: &Parts, response: &mut Response<Answer>, value: &str, age: Option<u32>) {
-        let age = age.map(|age| format!("; Max-Age={age}")).unwrap_or_default();
-        // A proxy that is not trusted may have terminated TLS.
-        let from_https = request
-            .headers
-            .get(http::header::ORIGIN)
-            .is_some_and(|origin| origin.as_bytes().starts_with(b"https:"));
-        let secure = if from_https || is_secure(&request.headers) { "; Secure" } else { "" };
-        let text = format!("{}={value}; Path=/; HttpOnly; SameSite=Strict{secure}{age}", self.0.cookie);
-        if let Ok(value) = HeaderValue::from_str(&text) {
-            response.headers_mut().insert(SET_COOKIE, value);
-        }
-    }
-
-    fn user_of(&self, parts: &Parts) -> Option<(Arc<Identity>, Session)> {
-        let session = self.session_of(parts)?;
-        Some((self.identity(&session.who)?, session))
-    }
-
-    fn who(&self, parts: &Parts) -> Response<Answer> {
-        // Without a session, the response is empty rather than an error.
-        let body = self.user_of(parts).map_or_else(
-            || "{}".to_owned(),
-            |(identity, session)| self.describe(&identity, &session).to_string(),
-        );
-        answer(StatusCode::OK, "application/json", body)
-    }
-
-    fn describe(&self, identity: &Identity, session: &Session) -> serde_json::Value {
+    fn describe(&self, user: &SignedIn) -> serde_json::Value {
+        let identity: &Identity = &user.identity;
         let body = SessionAnswer {
             user: &identity.principal.0,
             access_key: &identity.access_key,
@@ -379,77 +305,73 @@ impl Web {
             may_share: Permission::Share.allows(identity),
             may_operate: Permission::AdministerTenant.allows(identity),
             read_only: identity.scope.read_only,
-            csrf: &session.csrf,
-            expires_micros: session.expires_micros,
+            csrf: &user.session.csrf,
+            expires_micros: self.0.sessions.used_now(&user.session).expires().as_micros(),
             node: self.0.context.node.to_string(),
             release: env!("CARGO_PKG_VERSION"),
         };
         serde_json::json!(body)
     }
 
-    fn sign_out(&self, parts: &Parts) -> Response<Answer> {
-        let Some(session) = self.session_of(parts) else {
-            return not_signed_in();
-        };
-        if !guard::has_token(&parts.headers, &session.csrf) {
-            return foreign();
-        }
-        if let Some(id) = guard::cookie(&parts.headers, &self.0.cookie) {
-            self.0.doors.leave(id);
-        }
-        let mut response = answer(StatusCode::OK, "application/json", "{}");
-        self.set_cookie(parts, &mut response, "", Some(0));
-        response
-    }
-
-    /// On to the API, in the name of whoever signed in.
+    /// Passes a request to the API, in the name of the session's user.
     async fn api(&self, peer: Peer, mut parts: Parts, body: Body) -> Response<Answer> {
-        let Some(session) = self.session_of(&parts) else {
-            return not_signed_in();
-        };
-        let Some(identity) = self.identity(&session.who) else {
-            return not_signed_in();
+        let SignedIn { identity, session, is_current } = match self.user_of(&parts).await {
+            Ok(user) => user,
+            Err(refusal) => return refuse(refusal),
         };
         let trusted = guard::is_safe(&parts.method) || guard::has_token(&parts.headers, &session.csrf);
         if !trusted || !guard::is_same_origin(&parts) {
             return foreign();
         }
-        let id = guard::cookie(&parts.headers, &self.0.cookie).unwrap_or_default().to_owned();
-        // The cookie and whatever else vouches for somebody stay here.
+
+        // The API gets no credentials.
         parts.headers.remove(COOKIE);
         parts.headers.remove(AUTHORIZATION);
         parts.headers.remove(guard::CSRF);
         let uri = parts.uri.clone();
-        let mut response = self.0.backend.call(identity, peer, Request::from_parts(parts, body)).await;
+        let is_https = is_https(&parts);
+
+        // The API may wait for a quorum, and this node may learn only then that the session has ended. A session that
+        // was checked against a stale view is therefore checked again before each poll of the call.
+        let mut call = self.0.backend.call(identity, peer, Request::from_parts(parts, body));
+        let checked_call = std::future::poll_fn(|cx| {
+            if !is_current && let Err(refusal) = self.0.sessions.verify(&session) {
+                return Poll::Ready(refuse(refusal));
+            }
+            call.as_mut().poll(cx)
+        });
+        let mut response = checked_call.await;
+
         let streams = response
             .headers()
             .get(CONTENT_TYPE)
             .is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"));
         headers::data(response.headers_mut(), &uri);
-        // A running download counts as activity; an open event stream does not.
-        let sessions = self.0.doors.clone();
-        let check =
-            move || sessions.is_open(&id, !streams).then_some(()).ok_or("the console session has ended");
-        response = response.map(|body| boxed(Guarded::new(&self.0.context, body, check)));
-        if streams {
-            response = response.map(|body| boxed(Following::new(body, session.alive)));
+        self.renew_cookie(&mut response, &session, is_https);
+
+        response.map(|body| self.until_signed_out(body, session, streams))
+    }
+
+    /// Ends a response with its session. A running download counts as activity; an open event stream does not.
+    fn until_signed_out(&self, mut body: Answer, session: Session, is_event_stream: bool) -> Answer {
+        let sessions = self.0.sessions.clone();
+        let is_open = move || sessions.keep_alive(&session, !is_event_stream);
+
+        // `Guarded` does not check the first frame, but that of an event stream can come long after the request.
+        if is_event_stream {
+            let mut first_check = Some(is_open.clone());
+            body = boxed(body.map_frame(move |frame| match first_check.take() {
+                Some(is_open) if !is_open() => Frame::data(Bytes::new()),
+                _ => frame,
+            }));
         }
-        response
+
+        let check = move || is_open().then_some(()).ok_or("the console session has ended");
+        boxed(Guarded::new(&self.0.context, body, check))
     }
 }
 
-/// The response does not reveal whether the key exists. The log omits the key, which may be a misplaced secret.
-fn invalid_key(peer: Peer) -> Response<Answer> {
-    tracing::info!(remote = ?peer.remote, "rejected a console sign-in with an invalid key");
-    problem(
-        StatusCode::FORBIDDEN,
-        codes::SIGNATURE,
-        "the access key or secret key is incorrect, or the key was revoked",
-        "check both and try again",
-    )
-}
-
-fn foreign() -> Response<Answer> {
+pub(crate) fn foreign() -> Response<Answer> {
     problem(
         StatusCode::FORBIDDEN,
         codes::ACCESS_DENIED,

@@ -1,318 +1,189 @@
-//! Who may come in: one-time links, and the sessions that they open.
-//!
-//! Owns: both tables, in memory only; a restart ends every session.
-//! Promises: a link works once and for [`LINK_SECS`]; a session ends after [`IDLE_SECS`] without a request,
-//! after [`ABSOLUTE_SECS`], and at sign-out; both tables are bounded, the oldest goes first. Only hashes are
-//! kept, and they are compared in constant time.
+//! The requests that start and end a session, and the session's cookie.
 
-use crate::challenge::{Challenges, KeyProof};
-use parking_lot::Mutex;
-use sha2::{Digest, Sha256};
-use std::sync::Arc;
-use stead_objects::ReadContext;
-use stead_objects::context::Parts;
-use subtle::ConstantTimeEq;
-use tokio::sync::watch;
+use crate::challenge::KeyProof;
+use crate::one_time::Kind;
+use crate::service::{answer, foreign, problem, refuse};
+use crate::sessions::{Refusal, Session, SignedIn};
+use crate::{Answer, Web, boxed, guard};
+use bytes::Bytes;
+use http::header::{CONTENT_TYPE, HeaderValue, ORIGIN, SET_COOKIE};
+use http::request::Parts;
+use http::{Response, StatusCode};
+use http_body_util::{BodyExt, Limited};
+use serde::Deserialize;
+use stead_auth::identity::via;
+use stead_codes as codes;
+use stead_module::MemberError;
+use stead_module::api::IntoResponse;
+use stead_net::listen::{Body, Peer, is_secure};
 
-/// How long a link may be used, in seconds.
-pub const LINK_SECS: u64 = 10 * 60;
-/// A session without a request for so long is over, in seconds.
-pub const IDLE_SECS: u64 = 2 * 60 * 60;
-/// A session is over after so long, in seconds.
-pub const ABSOLUTE_SECS: u64 = 24 * 60 * 60;
-/// Links that wait at most.
-const LINKS: usize = 64;
-/// Sessions at most.
-const SESSIONS: usize = 2048;
+/// The largest body of a sign-in, in bytes.
+const SIGN_IN_BYTES: usize = 4096;
+/// A restore drill has the keys of the original cluster, and may run on the same machine, so its cookie has another name.
+const DRILL_SUFFIX: &str = "-drill";
 
-type Hash = [u8; 32];
-
-/// In whose name a session acts.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Who {
-    /// The node's administrator.
-    Owner,
-    /// The user of this access key, as long as it is not revoked.
-    Key(String),
+/// `POST /session`
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum SignInRequest {
+    Link { token: String },
+    Key(KeyProof),
 }
 
-/// A way in, to be given to one person.
-#[derive(Clone, Debug)]
-pub struct Link {
-    /// The secret part: 64 hexadecimal digits.
-    pub token: String,
-    /// Until when, in microseconds since the Unix epoch.
-    pub expires_micros: i64,
-}
+/// The access key that a sign-in has proved, or the response that refuses it.
+type Proof = Result<String, Box<Response<Answer>>>;
 
-/// A session that has just begun.
-pub(crate) struct Entered {
-    /// The cookie's value: 64 hexadecimal digits.
-    pub(crate) id: String,
-}
-
-/// What a request of a session needs to know.
-#[derive(Clone)]
-pub(crate) struct Session {
-    pub(crate) who: Who,
-    /// What whoever changes something has to repeat in a header.
-    pub(crate) csrf: String,
-    pub(crate) expires_micros: i64,
-    /// Closed when the session is over, so that streams end with it.
-    pub(crate) alive: watch::Receiver<()>,
-}
-
-struct Waiting {
-    hash: Hash,
-    who: Who,
-    expires: i64,
-}
-
-struct Open {
-    hash: Hash,
-    who: Who,
-    csrf: String,
-    began: i64,
-    used: i64,
-    alive: watch::Sender<()>,
-}
-
-#[derive(Default)]
-struct Tables {
-    links: Vec<Waiting>,
-    sessions: Vec<Open>,
-}
-
-/// Links and sessions. Cheap to clone.
-#[derive(Clone)]
-pub struct SignIn(Arc<Inner>);
-
-struct Inner {
-    tables: Mutex<Tables>,
-    challenges: Mutex<Challenges>,
-    context: ReadContext,
-}
-
-fn micros(secs: u64) -> i64 {
-    i64::try_from(secs).unwrap_or(i64::MAX).saturating_mul(1_000_000)
-}
-
-fn hash(secret: &str) -> Hash {
-    Sha256::digest(secret.as_bytes()).into()
-}
-
-fn same(a: &Hash, b: &Hash) -> bool {
-    a.ct_eq(b).into()
-}
-
-/// Plain decisions over time and secrets that are given.
-impl Tables {
-    fn sweep(&mut self, now: i64) {
-        self.links.retain(|link| link.expires > now);
-        self.sessions
-            .retain(|open| open.used + micros(IDLE_SECS) > now && open.began + micros(ABSOLUTE_SECS) > now);
+impl Web {
+    /// The user of a request.
+    pub(crate) async fn user_of(&self, parts: &Parts) -> Result<SignedIn, Refusal> {
+        let session = self.session_of(parts).ok_or(Refusal::SignedOut)?;
+        self.0.sessions.authenticate(session).await
     }
 
-    fn add(&mut self, hash: Hash, who: Who, now: i64) -> i64 {
-        let expires = now + micros(LINK_SECS);
-        if self.links.len() >= LINKS {
-            self.links.remove(0);
-        }
-        self.links.push(Waiting { hash, who, expires });
-        expires
+    /// The session in a request's cookie. It may have been signed out.
+    fn session_of(&self, parts: &Parts) -> Option<Session> {
+        // The sessions of a drill continue after its promotion.
+        let names = [self.0.cookie.clone(), format!("{}{DRILL_SUFFIX}", self.0.cookie)];
+        names.iter().find_map(|name| self.0.sessions.unseal(guard::cookie(&parts.headers, name)?))
     }
 
-    /// Whether there was such a link; the session `opened` is open then.
-    fn enter(&mut self, wanted: &Hash, opened: Hash, csrf: String, now: i64) -> bool {
-        // All are looked at, so that the time does not tell which.
-        let found =
-            self.links.iter().enumerate().fold(None, |found, (at, link)| match same(&link.hash, wanted) {
-                true => Some(at),
-                false => found,
-            });
-        let Some(found) = found else { return false };
-        let link = self.links.remove(found);
-        self.open(opened, link.who, csrf, now);
-        true
-    }
+    pub(crate) async fn sign_in(&self, peer: Peer, parts: &Parts, body: Body) -> Response<Answer> {
+        // Another origin cannot send JSON without a CORS preflight, which the console refuses.
+        let content_type = parts.headers.get(CONTENT_TYPE);
+        let is_json = content_type.is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
+        let bytes = match Limited::new(body, SIGN_IN_BYTES).collect().await {
+            Ok(whole) if is_json => whole.to_bytes(),
+            _ => Bytes::new(),
+        };
 
-    fn open(&mut self, opened: Hash, who: Who, csrf: String, now: i64) {
-        if self.sessions.len() >= SESSIONS
-            && let Some(oldest) = (0..self.sessions.len()).min_by_key(|at| self.sessions[*at].used)
+        let proof = match serde_json::from_slice(&bytes) {
+            Ok(SignInRequest::Link { token }) => self.redeem_link(&token).await,
+            Ok(SignInRequest::Key(proof)) => self.verify_key(peer, proof).await,
+            Err(_) => Err(invalid_link().into()),
+        };
+        let access_key = match proof {
+            Ok(access_key) => access_key,
+            Err(refusal) => return *refusal,
+        };
+
+        // The new cookie replaces the previous one, so its session could not be signed out later.
+        if let Some(previous) = self.session_of(parts)
+            && !matches!(self.0.sessions.verify(&previous), Err(Refusal::SignedOut))
+            && let Err(error) = self.0.sessions.end(&previous).await
         {
-            self.sessions.remove(oldest);
+            tracing::warn!(%error, "cannot end the previous console session");
         }
-        self.sessions.push(Open {
-            hash: opened,
-            who,
-            csrf,
-            began: now,
-            used: now,
-            alive: watch::Sender::new(()),
-        });
+
+        let Some(session) = self.0.sessions.open(&access_key, is_https(parts)) else {
+            return too_many_requests("this access key has signed out too often");
+        };
+        let mut response = answer(StatusCode::OK, "application/json", "{}");
+        self.set_cookie(&mut response, &self.0.sessions.seal(&session), session.secure);
+        response
     }
 
-    fn find(&mut self, wanted: &Hash, now: i64) -> Option<Session> {
-        let open = self.sessions.iter_mut().fold(None, |found, open| match same(&open.hash, wanted) {
-            true => Some(open),
-            false => found,
-        })?;
-        open.used = now;
-        Some(Session {
-            who: open.who.clone(),
-            csrf: open.csrf.clone(),
-            expires_micros: (open.began + micros(ABSOLUTE_SECS)).min(now + micros(IDLE_SECS)),
-            alive: open.alive.subscribe(),
-        })
+    async fn redeem_link(&self, token: &str) -> Proof {
+        let redeemed = self.0.tokens.redeem(Kind::Link, token).await;
+        let access_key =
+            redeemed.map_err(|error| issuer_unavailable(&error, "run `stead console` for a new link"))?;
+
+        access_key.ok_or_else(|| invalid_link().into())
     }
 
-    fn leave(&mut self, wanted: &Hash) {
-        self.sessions.retain(|open| !same(&open.hash, wanted));
+    async fn verify_key(&self, peer: Peer, proof: KeyProof) -> Proof {
+        let context = &self.0.context;
+        let via = via("web", peer);
+        let redeemed = self.0.tokens.redeem(Kind::Challenge, &proof.challenge).await;
+        let is_fresh = redeemed.map_err(|error| issuer_unavailable(&error, "try again"))?.is_some();
+
+        // A sign-in with a password may just have created the key on another node.
+        self.0.sessions.sync().await;
+
+        // No await separates the check from the count, so parallel guesses cannot all pass the throttle.
+        context
+            .check_throttle(&proof.access_key, &via)
+            .map_err(|blocked| too_many_requests(&blocked.to_string()))?;
+        let identity = context.credentials().find_in_any_tenant(&proof.access_key);
+        let is_valid = is_fresh && identity.is_ok_and(|identity| proof.is_signed_with(identity.secret()));
+        context.record_attempt(&proof.access_key, &via, is_valid);
+
+        match is_valid {
+            true => Ok(proof.access_key),
+            false => Err(invalid_key(peer).into()),
+        }
+    }
+
+    pub(crate) async fn sign_out(&self, parts: &Parts) -> Response<Answer> {
+        // A node that cannot verify a session yet can still end it.
+        let is_open = |session: &Session| !matches!(self.0.sessions.verify(session), Err(Refusal::SignedOut));
+        let Some(session) = self.session_of(parts).filter(is_open) else {
+            return refuse(Refusal::SignedOut);
+        };
+        if !guard::has_token(&parts.headers, &session.csrf) {
+            return foreign();
+        }
+
+        let mut response = match self.0.sessions.end(&session).await {
+            Ok(()) => answer(StatusCode::OK, "application/json", "{}"),
+            Err(error) => error.into_response().map(boxed),
+        };
+        self.set_cookie(&mut response, "", session.secure);
+        response
+    }
+
+    /// Gives the browser a cookie with the time of this request, so that every node knows that the session is in use.
+    pub(crate) fn renew_cookie(&self, response: &mut Response<Answer>, session: &Session, is_https: bool) {
+        if let Some(mut renewed) = self.0.sessions.renewed(session) {
+            renewed.secure |= is_https;
+            self.set_cookie(response, &self.0.sessions.seal(&renewed), renewed.secure);
+        }
+    }
+
+    /// An empty value deletes the cookie. It is `Secure` only over TLS, because some browsers drop it on plain loopback.
+    fn set_cookie(&self, response: &mut Response<Answer>, value: &str, secure: bool) {
+        let suffix = if self.0.assets.modules.is_drill() { DRILL_SUFFIX } else { "" };
+        let secure = if secure { "; Secure" } else { "" };
+        let age = if value.is_empty() { "; Max-Age=0" } else { "" };
+
+        let text =
+            format!("{}{suffix}={value}; Path=/; HttpOnly; SameSite=Strict{secure}{age}", self.0.cookie);
+        response.headers_mut().extend(HeaderValue::from_str(&text).map(|value| (SET_COOKIE, value)));
     }
 }
 
-impl SignIn {
-    /// Nobody yet.
-    pub fn new(context: ReadContext) -> Self {
-        Self(Arc::new(Inner { tables: Mutex::default(), challenges: Mutex::default(), context }))
-    }
-
-    fn parts(&self) -> &Parts {
-        &self.0.context
-    }
-
-    fn secret(&self) -> String {
-        hex::encode(self.parts().rng.bytes::<32>())
-    }
-
-    /// The tables as they are now: what has expired is gone.
-    fn tables<T>(&self, work: impl FnOnce(&mut Tables, i64) -> T) -> T {
-        let now = self.parts().clock.now_micros();
-        let mut tables = self.0.tables.lock();
-        tables.sweep(now);
-        work(&mut tables, now)
-    }
-
-    /// A new link for `who`.
-    pub fn link(&self, who: Who) -> Link {
-        let token = self.secret();
-        let expires_micros = self.tables(|tables, now| tables.add(hash(&token), who, now));
-        Link { token, expires_micros }
-    }
-
-    /// Redeems a link; `None` if it is unknown or expired. The owner's session is bound to `owner_key`, if given, and
-    /// ends when that key is revoked.
-    pub(crate) fn enter(&self, token: &str, owner_key: Option<&str>) -> Option<Entered> {
-        let (id, csrf) = (self.secret(), self.secret());
-        self.tables(|tables, now| {
-            if !tables.enter(&hash(token), hash(&id), csrf, now) {
-                return None;
-            }
-            let session = tables.sessions.last_mut()?;
-            if let (Who::Owner, Some(key)) = (&session.who, owner_key) {
-                session.who = Who::Key(key.to_owned());
-            }
-            Some(Entered { id })
-        })
-    }
-
-    /// Issues a single-use challenge for signing in with an access key.
-    pub(crate) fn challenge(&self) -> String {
-        let (challenge, now) = (self.secret(), self.parts().clock.instant());
-        self.0.challenges.lock().insert(challenge.clone(), now);
-        challenge
-    }
-
-    /// Opens a session for an access key; `None` if the challenge, key or signature is invalid.
-    pub(crate) fn enter_with_key(&self, proof: KeyProof) -> Option<Entered> {
-        let now = self.parts().clock.instant();
-        let is_fresh = self.0.challenges.lock().redeem(&proof.challenge, now);
-        let identity = self.0.context.credentials().find_in_any_tenant(&proof.access_key).ok()?;
-        if !is_fresh || !proof.is_signed_with(identity.secret()) {
-            return None;
-        }
-        let (id, csrf) = (self.secret(), self.secret());
-        self.tables(|tables, now| tables.open(hash(&id), Who::Key(proof.access_key), csrf, now));
-        Some(Entered { id })
-    }
-
-    /// Whether a session is still open. With `active`, this also resets its idle timeout.
-    pub(crate) fn is_open(&self, id: &str, active: bool) -> bool {
-        let wanted = hash(id);
-        self.tables(|tables, now| match active {
-            true => tables.find(&wanted, now).is_some(),
-            false => tables.sessions.iter().any(|open| same(&open.hash, &wanted)),
-        })
-    }
-
-    /// The session of a cookie, which is thereby used.
-    pub(crate) fn session(&self, id: &str) -> Option<Session> {
-        self.tables(|tables, now| tables.find(&hash(id), now))
-    }
-
-    /// Ends a session: its cookie is worth nothing from here on, and its streams end.
-    pub(crate) fn leave(&self, id: &str) {
-        self.tables(|tables, _| tables.leave(&hash(id)));
-    }
+/// Whether the browser uses HTTPS. An untrusted proxy may have terminated TLS.
+pub(crate) fn is_https(parts: &Parts) -> bool {
+    let origin = parts.headers.get(ORIGIN);
+    is_secure(&parts.headers) || origin.is_some_and(|origin| origin.as_bytes().starts_with(b"https:"))
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+fn invalid_link() -> Response<Answer> {
+    tracing::info!("rejected a used, expired or invalid sign-in link");
+    problem(
+        StatusCode::FORBIDDEN,
+        codes::EXPIRED,
+        "this link has already been used or has expired",
+        "run `stead console` for a new one",
+    )
+}
 
-    fn opened(tables: &mut Tables, token: &str, id: &str, now: i64) -> bool {
-        tables.sweep(now);
-        tables.enter(&hash(token), hash(id), "csrf".into(), now)
-    }
+/// The response does not reveal whether the key exists. The log omits the key, which may be a misplaced secret.
+fn invalid_key(peer: Peer) -> Response<Answer> {
+    tracing::info!(remote = ?peer.remote, "rejected a console sign-in with an invalid key");
+    problem(
+        StatusCode::FORBIDDEN,
+        codes::SIGNATURE,
+        "the access key or secret key is incorrect, or the key was revoked",
+        "check both and try again",
+    )
+}
 
-    #[test]
-    fn a_link_works_once_and_not_for_ever() {
-        let mut tables = Tables::default();
-        tables.add(hash("a"), Who::Owner, 0);
-        tables.add(hash("b"), Who::Key("K".into()), 0);
-        assert!(!opened(&mut tables, "c", "s0", 1), "there is no such link");
-        assert!(opened(&mut tables, "b", "s1", 1));
-        assert!(!opened(&mut tables, "b", "s2", 1), "it is used up");
-        assert_eq!(tables.find(&hash("s1"), 1).map(|session| session.who), Some(Who::Key("K".into())));
-        assert!(!opened(&mut tables, "a", "s3", micros(LINK_SECS)), "it has expired");
-        assert!(tables.find(&hash("s3"), 1).is_none());
-    }
+fn issuer_unavailable(error: &MemberError, next: &str) -> Response<Answer> {
+    tracing::info!(%error, "cannot redeem a sign-in token at the node that issued it");
+    let detail = "the node that started this sign-in is not responding";
+    problem(StatusCode::SERVICE_UNAVAILABLE, codes::UNAVAILABLE, detail, next)
+}
 
-    #[test]
-    fn a_session_ends_when_idle_when_old_and_at_sign_out_with_its_streams() {
-        let mut tables = Tables::default();
-        for (token, id) in [("a", "idle"), ("b", "busy"), ("c", "left")] {
-            tables.add(hash(token), Who::Owner, 0);
-            assert!(opened(&mut tables, token, id, 0));
-        }
-        let stream = tables.find(&hash("left"), 0).unwrap().alive;
-        tables.leave(&hash("left"));
-        assert!(stream.has_changed().is_err(), "the stream is told");
-        assert!(tables.find(&hash("left"), 0).is_none());
-        let mut now = 0;
-        while now < micros(ABSOLUTE_SECS) {
-            tables.sweep(now);
-            assert!(tables.find(&hash("busy"), now).is_some(), "used all the time");
-            now += micros(IDLE_SECS) / 2;
-        }
-        tables.sweep(now);
-        assert!(tables.sessions.is_empty(), "one was idle, the other is a day old");
-    }
-
-    #[test]
-    fn both_tables_are_bounded_and_the_oldest_goes() {
-        let mut tables = Tables::default();
-        for at in 0..LINKS + 1 {
-            tables.add(hash(&format!("t{at}")), Who::Owner, 0);
-        }
-        assert_eq!(tables.links.len(), LINKS);
-        assert!(!opened(&mut tables, "t0", "x", 0));
-        for at in 0..SESSIONS as i64 + 1 {
-            tables.add(hash("t"), Who::Owner, at);
-            assert!(opened(&mut tables, "t", &format!("s{at}"), at));
-        }
-        assert_eq!(tables.sessions.len(), SESSIONS);
-        assert!(tables.find(&hash("s0"), 3000).is_none());
-        assert!(tables.find(&hash("s1"), 3000).is_some());
-    }
+fn too_many_requests(detail: &str) -> Response<Answer> {
+    problem(StatusCode::TOO_MANY_REQUESTS, codes::ACCESS_DENIED, detail, "wait, and try again")
 }

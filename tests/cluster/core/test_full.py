@@ -7,6 +7,7 @@ import subprocess
 import pytest
 from botocore.exceptions import ClientError
 
+import access
 import accounts
 from nodes import wait_for
 from test_faults import probe, put_until
@@ -59,6 +60,13 @@ def test_a_node_whose_disk_is_full_reads_on_and_is_ready(on_a_small_disk):
         s3.put_object(Bucket="box", Key="behind", Body=b"there is none")
     assert s3.get_object(Bucket="box", Key="before")["Body"].read() == b"there was room"
     assert probe(node, "/readyz") == (200, "ready\n")
+
+
+def test_the_owner_signs_in_to_the_console_on_a_full_disk(on_a_small_disk):
+    [node] = on_a_small_disk.nodes
+    fill(node)
+    session = access.sign_in(node.json("console")["url"])
+    assert session("/api/v1/status").status == 200
 
 
 def test_access_can_be_changed_on_a_full_disk(on_a_small_disk):

@@ -2,11 +2,13 @@
 
 import contextlib
 import http.server
+import json
 import subprocess
 import sys
 import threading
 
 import pytest
+from accounts import PASSWORD, piped
 from lab import NET
 from nodes import wait_for
 
@@ -21,9 +23,9 @@ def service(hosts):
     return node
 
 
-def curl(node, url, *options):
+def curl(node, url, *options, address=ADDRESS):
     """Returns the status, with the target of a redirect, and the body."""
-    command = ["curl", "-s", "--noproxy", "*", "-m", "10", "--connect-to", f"::{ADDRESS}:", "--cacert", f"{node.data}/tls-ca.pem"]
+    command = ["curl", "-s", "--noproxy", "*", "-m", "10", "--connect-to", f"::{address}:", "--cacert", f"{node.data}/tls-ca.pem"]
     done = subprocess.run([*command, "-w", "\n%{http_code} %{redirect_url}", *options, url], capture_output=True, text=True, check=False)
     body, _, status = done.stdout.rpartition("\n")
     return status.strip(), body
@@ -93,6 +95,29 @@ def test_the_default_set_up_has_one_address(hosts, app):
     node.run("config", "set", "web.standard_ports", "false")
     wait_for(lambda: curl(node, f"https://{NAME}/signin")[0] == "000")
     assert node.json("user", "invite", "ana")["url"].startswith(f"https://{NAME}:7302/")
+
+
+def test_a_node_that_joins_continues_sessions_and_links_under_the_name(hosts, tmp_path):
+    first = service(hosts)
+    first.plaintext = False
+    first.start()
+    first.run("setup", "--admin", "ana", "--name", NAME, "--tls", "auto")
+    first.run("bucket", "create", "photos")
+    link = json.loads(piped(first, PASSWORD, "share", "link", "photos", "--password-stdin", "--json").stdout)["url"]
+
+    jar = ["-b", tmp_path / "cookies", "-c", tmp_path / "cookies"]
+    token = json.dumps({"token": first.json("console")["url"].split("#")[1]})
+    wait_for(lambda: curl(first, f"https://{NAME}/signin")[0] == "200")
+    assert curl(first, f"https://{NAME}/session", *jar, "--json", token)[0] == "200"
+    assert curl(first, link, *jar, "--data-urlencode", f"password={PASSWORD}")[0] == f"303 {link}"
+
+    # The client trusts only the CA that it got from the first node.
+    hosts.add()
+    joined = f"{NET}.2"
+    wait_for(lambda: curl(first, f"https://{NAME}/api/v1/buckets", *jar, address=joined)[0] == "200")
+    assert curl(first, f"{link}?list", address=joined)[0] == "401"
+    assert curl(first, f"{link}?list", *jar, address=joined)[0] == "200"
+    assert curl(first, f"http://{NAME}/drive", address=joined)[0] == f"308 https://{NAME}/drive"
 
 
 def test_a_node_without_tls_serves_the_console_on_port_80(hosts):

@@ -17,14 +17,6 @@ async function start(dialog) {
   await press(dialog, 'Start upgrade');
 }
 
-// The node's restart ends the session. The sign-in leads back to the page.
-async function signInAgain(page) {
-  await page.waitForURL('**/signin?next=/upgrade', { timeout: 120000 });
-  await page.locator('#user').fill('boss');
-  await page.locator('#password').fill(given.password);
-  await page.locator('#password').press('Enter');
-}
-
 await flow('upgrade', async (open) => {
   const page = await open(given.origin);
   const dialog = page.getByRole('dialog');
@@ -36,7 +28,6 @@ await flow('upgrade', async (open) => {
     await inspect(page, 'upgrade-channel');
     await press(page, 'Install');
     await start(dialog);
-    await signInAgain(page);
     await page.getByText('1 of 1 nodes upgraded').waitFor({ timeout: 120000 });
     return;
   }
@@ -44,13 +35,11 @@ await flow('upgrade', async (open) => {
   await submit(dialog, given.broken, `${given.good}.sig`);
   await dialog.getByText('is not signed').waitFor();
   await submit(dialog, given.broken, `${given.broken}.sig`);
-  await signInAgain(page);
   await page.getByText('Halted', { exact: true }).waitFor({ timeout: 120000 });
   await inspect(page, 'upgrade');
   await press(page, 'Dismiss failure');
   await page.getByText('Cancelled', { exact: true }).waitFor();
   await press(page, 'Upgrade');
   await submit(dialog, given.good, `${given.good}.sig`);
-  await signInAgain(page);
   await page.getByText('1 of 1 nodes upgraded').waitFor({ timeout: 120000 });
 });

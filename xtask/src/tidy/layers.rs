@@ -28,7 +28,7 @@ const CAPABILITIES: &[(&str, &[&str])] = &[
     ),
     ("lab/", &[]),
     ("mirror/", &["identity/accounts", "identity/acme"]),
-    ("operations/", &["identity/tls", "information/ipfs", "lab/guide"]),
+    ("operations/", &["identity/accounts", "identity/tls", "information/ipfs", "lab/guide"]),
     ("storage/", &[]),
 ];
 

@@ -37,7 +37,7 @@ async function restart() {
 /** @param {Config} config */
 function pendingRestart({ waiting }) {
   const confirm = () => form('Restart this node?', [
-    h('p', {}, 'Its services are unavailable for a moment, and you may have to sign in again. Restart the other nodes from their own consoles.'),
+    h('p', {}, 'Its services are unavailable for a moment. Restart the other nodes from their own consoles.'),
     lockoutWarning(waiting),
   ], 'Restart', restart, true);
   return waiting.length > 0 && notice('warn', `These changes apply after a restart: ${waiting.join(', ')}.`, button('Restart node', confirm));
