@@ -6,6 +6,7 @@
 mod backup;
 mod bench;
 mod bucket;
+mod can_lose;
 mod cat;
 mod clock;
 mod cluster;

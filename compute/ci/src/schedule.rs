@@ -1,4 +1,4 @@
-//! Starts the runs of cron schedules. Every node that runs `ci` may claim a run, and the log accepts one claim.
+//! Starts the runs of cron schedules. A node claims each run, and the log accepts one claim.
 
 use crate::state::{CONFIGURED_AT, LAST_SCHEDULED, Pipeline, Pipelines, Scheduled};
 use crate::trigger::Trigger;
@@ -6,6 +6,7 @@ use std::sync::Arc;
 use stead_cron::Calendar;
 use stead_event::Timestamp;
 use stead_module::jobs::{Job, Jobs};
+use stead_module::roles::Role;
 use stead_module::state::StateError;
 use stead_module::{Failure, Host};
 
@@ -70,7 +71,8 @@ impl Jobs for Pipelines {
         self.start(&self.system, pipeline, trigger).await.map(drop)
     }
 
-    async fn is_responsible(&self, _: &Host) -> bool {
-        true
+    /// The leader need not run this module.
+    fn role(&self, _: &Host, _: &Job) -> Role {
+        Role::new("pipeline schedules")
     }
 }

@@ -1,7 +1,7 @@
 //! A LAN address that one working node holds at a time.
 //!
-//! The log names the holder. It renews the address only after reading that with a quorum, and the kernel removes an
-//! address that is not renewed. A node that is killed or cut off therefore loses it before another one takes it.
+//! The address has the lifetime of the node's lease, and the kernel removes it when that ends. A node that is killed or
+//! cut off therefore loses it before another one takes it.
 
 use ipnet::Ipv4Net;
 use parking_lot::Mutex;
@@ -10,24 +10,25 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_engine::programs::{self, ip};
-use stead_event::NodeId;
-use stead_module::auth::{Caller, Identity};
 use stead_module::codes::{Code, Page};
-use stead_module::state::{EventKind, Schema, StateError, Table};
+use stead_module::roles::{self, Fit, Lease, Need, Role, Standby, Tenure, Terms};
+use stead_module::state::{EventKind, Schema, Table};
 use stead_module::{Failure, Host, Manifest, Module, Requirement, async_trait, health};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 const NAME: &str = "floating-ip";
 const PROBLEM: Code = Code(850);
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The kernel's lifetime of the address. It outlasts an election.
-const LIFETIME_SECS: u64 = 6;
-/// The holder is replaced after this long without a sign that it has the address.
-const TAKEOVER: Duration = Duration::from_secs(LIFETIME_SECS + 2);
 /// Announcements are repeated, because switches and clients can miss one.
 const ANNOUNCEMENTS: u32 = 5;
 const PROGRAMS: [(&str, &str); 2] = [("ip", "iproute2"), ("arping", "iputils-arping")];
 const HOLDER: Table<String> = Table::new("holder");
+const TERMS: Terms = Terms {
+    duration: Duration::from_secs(7),
+    subject: NAME,
+    holder: HOLDER,
+    record: |transaction, node| transaction.append(NAME, &Claimed { node: node.0.clone() }),
+};
 
 stead_module::settings! {
     /// The floating address.
@@ -47,6 +48,7 @@ impl EventKind for Claimed {
 }
 
 stead_module::requests! {
+    /// During an upgrade, a member of the previous release claims the address unless the holder confirms it.
     HoldsFloatingAddress -> bool;
 }
 
@@ -77,10 +79,12 @@ impl Module for FloatingIpModule {
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
-        let keeper =
-            Arc::new(Keeper { host: host.clone(), held: Mutex::default(), outcome: Mutex::default() });
-        host.handle(&keeper, |keeper, HoldsFloatingAddress| async move { Ok(keeper.holds()) });
-        let this = keeper.clone();
+        let described = host.clone();
+        let lease = host.lease_role(TERMS, move || role(&described));
+        host.handle(&lease, |lease, HoldsFloatingAddress| async move { Ok(lease.is_claimed()) });
+
+        let outcome = Arc::new(Mutex::new(None));
+        let keeper = Keeper { host: host.clone(), lease, held: None, outcome: outcome.clone() };
         host.health_check(move || {
             let check = |outcome: Result<String, String>| {
                 outcome.map_or_else(
@@ -88,7 +92,7 @@ impl Module for FloatingIpModule {
                     |text| health::ok(NAME, text),
                 )
             };
-            Vec::from_iter(this.outcome.lock().clone().map(|outcome| (PROBLEM, check(outcome))))
+            Vec::from_iter(outcome.lock().clone().map(|outcome| (PROBLEM, check(outcome))))
         });
         host.spawn(NAME, keeper.run());
         Ok(())
@@ -97,9 +101,27 @@ impl Module for FloatingIpModule {
 
 struct Keeper {
     host: Host,
-    /// The arguments of `ip address`, the last renewal, and the number of renewals.
-    held: Mutex<Option<(String, Instant, u32)>>,
-    outcome: Mutex<Option<Result<String, String>>>,
+    lease: Arc<Lease>,
+    held: Option<Held>,
+    outcome: Arc<Mutex<Option<Result<String, String>>>>,
+}
+
+/// The address, while the kernel may have it.
+struct Held {
+    /// The arguments of `ip address`.
+    arguments: String,
+    expires: Instant,
+    renewals: u32,
+    _tenure: Tenure,
+}
+
+fn role(host: &Host) -> Option<Role> {
+    let address = host.settings::<Settings>().ok()?.address?;
+    let role = Role::new("floating address").needs(Need::Carries(roles::SMB));
+    Some(match interface(address) {
+        Ok(_) => role,
+        Err(failure) => role.limit(Fit::Unable, failure.message),
+    })
 }
 
 fn problem(message: impl ToString) -> Failure {
@@ -130,34 +152,42 @@ fn interface(address: Ipv4Addr) -> Result<String, Failure> {
 }
 
 impl Keeper {
-    fn holds(&self) -> bool {
-        self.held.lock().as_ref().is_some_and(|(_, renewed, _)| renewed.elapsed().as_secs() < LIFETIME_SECS)
-    }
-
-    async fn release(&self) {
-        let held = self.held.lock().take();
-        if let Some((arguments, ..)) = held {
-            tracing::info!(address = arguments, "releasing the floating address");
+    async fn release(&mut self) {
+        if let Some(held) = self.held.take() {
+            tracing::info!(address = held.arguments, "releasing the floating address");
             // It may have expired already.
-            let _ = ip(&format!("address delete {arguments}")).await;
+            let _ = ip(&format!("address delete {}", held.arguments)).await;
         }
     }
 
-    async fn renew(&self, address: Ipv4Addr, interface: &str) -> Result<(), Failure> {
+    async fn renew(&mut self, address: Ipv4Addr, interface: &str, tenure: Tenure) -> Result<(), Failure> {
         // As a /32, it never becomes the source address of this node's own connections.
         let arguments = format!("{address}/32 dev {interface}");
-        let previous = self.held.lock().clone().filter(|(old, ..)| *old == arguments);
-        let renewals = previous.filter(|_| self.holds()).map_or(0, |(.., renewals)| renewals);
+        let current =
+            self.held.as_ref().filter(|held| held.arguments == arguments && Instant::now() < held.expires);
+        let renewals = current.map_or(0, |held| held.renewals);
+
         let arping = |mode| {
             programs::command("arping", [mode, "-q", "-c1", "-w1", "-I", interface, &address.to_string()])
         };
-        if renewals == 0 && programs::output(&mut arping("-D"), "").await.is_err() {
-            return Err(problem(format!("another machine answers at {address}")));
+        if renewals == 0 {
+            self.release().await;
+            if programs::output(&mut arping("-D"), "").await.is_err() {
+                return Err(problem(format!("another machine answers at {address}")));
+            }
         }
-        ip(&format!("address replace {arguments} valid_lft {LIFETIME_SECS} preferred_lft {LIFETIME_SECS}"))
+
+        // The kernel counts whole seconds, and the next holder waits longer than the fraction.
+        let lifetime = tenure.remaining().as_secs_f64().ceil() as u64;
+        if lifetime == 0 {
+            return Err(problem(format!("this node's lease of {address} has ended")));
+        }
+        ip(&format!("address replace {arguments} valid_lft {lifetime} preferred_lft {lifetime}"))
             .await
             .map_err(problem)?;
-        *self.held.lock() = Some((arguments, Instant::now(), renewals.saturating_add(1)));
+        let expires = Instant::now() + Duration::from_secs(lifetime);
+        self.held = Some(Held { arguments, expires, renewals: renewals.saturating_add(1), _tenure: tenure });
+
         if renewals == 0 {
             tracing::info!(%address, interface, "acquired the floating address");
         }
@@ -167,53 +197,31 @@ impl Keeper {
         Ok(())
     }
 
-    /// `seen` is the revision of the claim, and when its holder last had the address.
-    async fn step(&self, seen: &mut (u64, Instant)) -> Result<String, Failure> {
-        let address = self
-            .host
-            .settings::<Settings>()?
-            .address
-            .ok_or_else(|| problem("floating-ip.address is not set"))?;
-        let (interface, own, caller) = (
-            interface(address)?,
-            &self.host.context().node,
-            Caller::new(Identity::local(NAME), Default::default()),
-        );
-        let state = self.host.state();
-        let tables = timeout(2 * INTERVAL, state.read(&caller))
-            .await
-            .map_err(|_| problem("the cluster has no quorum"))??;
-        let (holder, revision) = (tables.get(&HOLDER, NAME)?.map(NodeId), tables.revision(NAME)?);
-        drop(tables);
-        if holder.as_ref() == Some(own) {
-            *seen = (revision, Instant::now());
-            return self.renew(address, &interface).await.map(|()| format!("this node holds {address}"));
+    async fn step(&mut self) -> Result<String, Failure> {
+        let address = self.host.settings::<Settings>()?.address;
+        let tenure = self.lease.tenure();
+        if tenure.is_err() {
+            self.release().await;
         }
-        self.release().await;
-        if let Some(holder) = &holder {
-            let is_held = self.host.request(holder, &HoldsFloatingAddress, INTERVAL).await == Ok(true);
-            if is_held || seen.0 != revision {
-                *seen = (revision, Instant::now());
+
+        let address = address.ok_or_else(|| problem("floating-ip.address is not set"))?;
+        let interface = interface(address)?;
+        match tenure {
+            Ok(tenure) => {
+                self.renew(address, &interface, tenure).await?;
+                Ok(format!("this node holds {address}"))
             }
-            if seen.1.elapsed() < TAKEOVER {
-                return is_held
-                    .then(|| format!("node {} holds {address}", holder.short()))
-                    .ok_or_else(|| problem(format!("no node is known to hold {address}")));
+            Err(Standby::HeldBy(node)) => {
+                Ok(format!("node {} holds {address}", self.host.cluster().display_name(&node)))
             }
-        }
-        let mut transaction = state.transaction(&caller);
-        transaction.expect(NAME, revision);
-        transaction.append(NAME, &Claimed { node: own.0.clone() })?;
-        match transaction.commit().await {
-            Ok(_) | Err(StateError::Conflict) => Err(problem(format!("{address} is moving"))),
-            Err(error) => Err(error.into()),
+            Err(Standby::Vacant(reason)) => Err(problem(format!("no node holds {address}: {reason}"))),
+            Err(Standby::Unused) => Err(problem(format!("no node holds {address} yet"))),
         }
     }
 
-    async fn run(self: Arc<Self>) {
-        let mut seen = (0, Instant::now());
+    async fn run(mut self) {
         loop {
-            let outcome = self.step(&mut seen).await.map_err(|failure| failure.message);
+            let outcome = self.step().await.map_err(|failure| failure.message);
             *self.outcome.lock() = Some(outcome);
             sleep(INTERVAL).await;
         }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use stead_accounts::Accounts;
 use stead_event::Timestamp;
 use stead_module::jobs::{Job, Jobs};
+use stead_module::roles::Role;
 use stead_module::{Failure, Host};
 
 const LOG_INTERVAL_SECS: i64 = 3600;
@@ -88,7 +89,7 @@ impl Jobs for Functions {
         crate::api::MAX_FUNCTIONS
     }
 
-    async fn is_responsible(&self, _: &Host) -> bool {
-        self.is_elected().await
+    fn role(&self, _: &Host, _: &Job) -> Role {
+        Role::new("function schedules")
     }
 }

@@ -47,7 +47,7 @@ pub fn start(functions: &Arc<Functions>) {
 }
 
 impl Functions {
-    pub async fn is_elected(&self) -> bool {
+    async fn is_elected(&self) -> bool {
         let responses = self.host.request_all(&GetActivity(Some(String::new())), ELECTION_INTERVAL / 2).await;
         let candidates = responses.iter().filter(|(_, response)| response.is_ok());
         self.election.elect(candidates.map(|(node, _)| node)) == Some(&self.host.context().node)

@@ -12,6 +12,7 @@ use stead_event::Timestamp;
 use stead_module::codes::Code;
 use stead_module::health::{self, Check};
 use stead_module::jobs::{Job, Jobs};
+use stead_module::roles::{Fit, Role};
 use stead_module::state::{EventKind, Recorded, StateError, Table, Writer};
 use stead_module::{Failure, Host};
 use stead_workload::{Kind, Phase, Workload};
@@ -185,10 +186,14 @@ impl Jobs for Updates {
         Ok(transaction.commit().await.map(drop)?)
     }
 
-    /// The leader may be a witness, which cannot pull images.
-    async fn is_responsible(&self, _: &Host) -> bool {
-        let nodes = self.0.survey(Default::default()).await.nodes;
-        let able = nodes.iter().filter(|node| node.offer(Kind::App).is_ok());
-        able.map(|node| node.id.as_str()).min() == Some(self.0.node())
+    /// Only a node that runs apps can pull their images.
+    fn role(&self, _: &Host, _: &Job) -> Role {
+        let role = Role::new("app updates");
+        let mut engines = self.0.agent.get().map(|agent| agent.engines()).unwrap_or_default();
+        match engines.remove(Kind::App.module()) {
+            Some(problem) if problem.is_empty() => role,
+            Some(problem) => role.limit(Fit::Unable, format!("it {problem}")),
+            None => role.limit(Fit::Unable, "it does not run the module apps"),
+        }
     }
 }

@@ -311,9 +311,9 @@ pages! {
     PRECONDITION = 120: "Precondition failed",
         "The object or its source is not in the state that the request requires. Nothing was changed.",
         "Read the current state before you retry.";
-    CONFLICT = 121: "The name is already in use",
-        "A resource with this name already exists.",
-        "Choose another name.";
+    CONFLICT = 121: "The request conflicts with the present state",
+        "A name or key is already in use, or the resource is in a state that does not allow the change.",
+        "Choose another name, or resolve the conflict that the message names.";
     OBJECT_LOCKED = 122: "The object is locked",
         "A retention period, a legal hold or the bucket's Object Lock configuration prevents the change. \
          Nothing was changed.",

@@ -20,6 +20,9 @@ pub trait Cluster: Send + Sync {
     /// The status of every member. It asks the leader which members are online.
     async fn nodes(&self) -> Vec<MemberStatus>;
 
+    /// Like [`Self::nodes`], but performs no I/O, and so does not know which members are online.
+    fn members(&self) -> Vec<MemberStatus>;
+
     /// The other members, and whether each is a witness. Performs no I/O.
     fn peer_ids(&self) -> Vec<(NodeId, bool)>;
 

@@ -3,12 +3,13 @@
 //! A module derives each job's last and next run from its replicated state, so any member can list and continue them.
 //! Only the retries and the latest error are local.
 
+use crate::roles::Role;
 use crate::{Failure, Host, Registry, codes, text};
 use futures::future::OptionFuture;
 use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_cron::Calendar;
@@ -101,9 +102,9 @@ pub trait Jobs: Send + Sync {
         1
     }
 
-    /// Whether this node should start the jobs that are due.
-    async fn is_responsible(&self, host: &Host) -> bool {
-        host.context().is_leader()
+    /// The role whose holder starts a job. Several jobs can share one.
+    fn role(&self, host: &Host, _job: &Job) -> Role {
+        Role::new(format!("{} jobs", host.name())).follow_leader()
     }
 }
 
@@ -159,6 +160,15 @@ impl Host {
         });
         let listed = runner.clone();
         self.registry().add_jobs(self.name(), move || listed.list());
+
+        let offered = runner.clone();
+        self.offer_roles(move || {
+            // The runner logs this error.
+            let mut jobs = offered.source.jobs().unwrap_or_default();
+            jobs.retain(|job| job.next_run.is_some());
+            offered.by_role(jobs).map(|(role, _)| role).collect()
+        });
+
         self.spawn("jobs", runner.clone().run());
         runner
     }
@@ -224,10 +234,25 @@ impl Runner {
         };
         let wait = jobs.iter().filter_map(|job| job.next_run.map(until)).min();
         let due = Vec::from_iter(jobs.into_iter().filter(|job| job.is_due(now) && !job.running));
-        if !due.is_empty() && self.source.is_responsible(&self.host).await {
-            due.into_iter().for_each(|job| self.start(job));
+
+        // Without a leader, no run could be recorded.
+        if self.host.cluster().leader_name().is_some() {
+            for (role, jobs) in self.by_role(due) {
+                if self.host.role_holder(&role).await.as_ref() == Some(&self.host.context().node) {
+                    jobs.into_iter().for_each(|job| self.start(job));
+                }
+            }
         }
         Ok(wait.map(|wait| wait.min(MAX_WAIT)))
+    }
+
+    fn by_role(&self, jobs: Vec<Job>) -> impl Iterator<Item = (Role, Vec<Job>)> + use<> {
+        let mut groups = BTreeMap::new();
+        for job in jobs {
+            let role = self.source.role(&self.host, &job);
+            groups.entry(role.name().to_owned()).or_insert((role, Vec::new())).1.push(job);
+        }
+        groups.into_values()
     }
 
     fn start(self: &Arc<Self>, job: Job) {

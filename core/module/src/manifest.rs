@@ -32,6 +32,7 @@ pub struct Manifest {
 }
 
 struct NeedsKeys;
+struct PerMachine;
 
 impl Manifest {
     /// A module that is off until enabled.
@@ -77,6 +78,18 @@ impl Manifest {
     /// Whether a witness runs the module.
     pub fn runs_on_witness(&self) -> bool {
         self.control_socket || (self.port.is_none() && self.declared::<NeedsKeys>().next().is_none())
+    }
+
+    /// Declares that the module serves one machine's devices, disks or network. The first node of a cluster does not
+    /// pass its `--enable` of such a module on to the nodes that join.
+    #[must_use]
+    pub fn per_machine(self) -> Self {
+        self.declare(PerMachine)
+    }
+
+    /// See [`Self::per_machine`].
+    pub fn is_per_machine(&self) -> bool {
+        self.declared::<PerMachine>().next().is_some()
     }
 
     /// Declares that the module serves the Unix socket that the `stead` command connects to.

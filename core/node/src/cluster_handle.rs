@@ -40,6 +40,10 @@ impl Cluster for ClusterHandle {
         self.raft.nodes().await.into_iter().map(member_status).collect()
     }
 
+    fn members(&self) -> Vec<MemberStatus> {
+        self.raft.recorded_nodes().into_iter().map(member_status).collect()
+    }
+
     fn peer_ids(&self) -> Vec<(NodeId, bool)> {
         self.raft.peer_ids()
     }

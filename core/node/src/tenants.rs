@@ -198,6 +198,7 @@ impl Tenants {
             self.0.node.clone(),
         );
         core.registry.provide(CORE, Arc::new(api));
+        core.registry.serve_role_offers(CORE);
         let mut hosts = Vec::new();
         for (name, module) in &self.0.modules {
             let host = Host::new(name, core.clone(), None);

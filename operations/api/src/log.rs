@@ -219,7 +219,7 @@ pub(crate) async fn read(
     }
 
     let truncated = if has_earlier || next.is_some() { "true" } else { "false" };
-    response.headers_mut().insert("x-stead-truncated", HeaderValue::from_static(truncated));
+    response.headers_mut().insert(wire::TRUNCATED_HEADER, HeaderValue::from_static(truncated));
     Ok(response)
 }
 

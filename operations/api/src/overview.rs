@@ -29,7 +29,7 @@ pub(crate) async fn overview(
     let (free, total) = context.store.space();
 
     let mut buckets = visible_buckets(context, &caller.identity, BUCKETS + 1)?;
-    let headers = [("x-stead-truncated", (buckets.len() > BUCKETS).to_string())];
+    let headers = [(wire::TRUNCATED_HEADER, (buckets.len() > BUCKETS).to_string())];
     buckets.truncate(BUCKETS);
 
     let overview = wire::Overview {

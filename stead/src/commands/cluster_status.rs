@@ -49,5 +49,23 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
     table.print();
     output::line("");
     print_nodes(cluster, None);
+    if cluster.nodes.len() > 1 && !cluster.roles.is_empty() {
+        output::line("");
+        print_roles(&cluster.roles);
+    }
     Ok(failure::OK)
+}
+
+fn print_roles(roles: &[wire::ClusterRole]) {
+    let mut table = Table::new(&[("SERVICE", Align::Left), ("NODE", Align::Left), ("STANDBY", Align::Left)]);
+    for role in roles {
+        let standby = if role.standby.is_empty() { "none".to_owned() } else { role.standby.join(", ") };
+        table.row([role.name.clone(), role.holder.clone().unwrap_or_else(|| "none".to_owned()), standby]);
+    }
+    table.print();
+
+    // Limits matter only for a service that cannot move.
+    for role in roles.iter().filter(|role| role.standby.is_empty()) {
+        role.limits.iter().for_each(|limit| output::line(format!("{}: {limit}", role.name)));
+    }
 }

@@ -33,7 +33,7 @@ pub(super) async fn show(global: &Global, args: &LogShow) -> Result<u8, Failure>
         let response = client.send(as_stored(url)?).await?;
         let next = header_position(response.headers(), "x-stead-next");
         local_start = header_position(response.headers(), LOCAL_START_HEADER);
-        is_truncated = response.headers().get("x-stead-truncated").is_some_and(|value| value == "true");
+        is_truncated = response.headers().get(wire::TRUNCATED_HEADER).is_some_and(|value| value == "true");
         let mut lines = LineReader::new(response);
         while let Some(line) = lines.next().await? {
             shown.print(&line);

@@ -45,6 +45,7 @@ const UNAVAILABLE: Code = Code(620);
 struct Server {
     host: Host,
     files: Arc<Files>,
+    placement: placement::Placement,
     /// The address of `smb.listen`.
     address: SocketAddr,
     /// Keeps the port while Samba is not running. It never listens.
@@ -107,6 +108,7 @@ impl Module for SmbModule {
         let server = Arc::new(Server {
             host: host.clone(),
             files: host.require()?,
+            placement: placement::Placement::start(host),
             address,
             _reservation: reserve(address)
                 .map_err(|error| Failure::io(format_args!("cannot bind {address}"), &error))?,
@@ -127,7 +129,9 @@ impl Module for SmbModule {
                 Ok(text) => health::ok(NAME, text),
                 Err(failure) => health::warn(NAME, &failure.message, &failure.next),
             };
-            vec![(UNAVAILABLE, check)]
+            let setting = placement::preferred(&checked.host).err();
+            let setting = setting.map(|failure| health::warn(NAME, &failure.message, &failure.next));
+            setting.into_iter().chain([check]).map(|check| (UNAVAILABLE, check)).collect()
         });
         host.serve(NAME, supervisor::run(server, requests));
         Ok(())
@@ -137,6 +141,8 @@ impl Module for SmbModule {
 impl Server {
     /// Returns once this node's Samba has the current shares and users, or has failed.
     async fn refresh(&self) {
+        self.placement.refresh().await;
+
         let (sender, done) = oneshot::channel();
         if self.refreshes.send(sender).await.is_ok() {
             let _ = done.await;

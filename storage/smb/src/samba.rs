@@ -49,7 +49,7 @@ pub fn check_machine() -> Result<(), Failure> {
         Some((_, package)) => Err(not_installed(package)),
         None if !rustix::process::geteuid().is_root() || !Path::new("/dev/fuse").exists() => {
             Err(unavailable("SMB needs a node that runs as root, without a sandbox and with /dev/fuse")
-                .next("run `sudo stead service install --enable smb`"))
+                .next("run `sudo stead service update`, or start the node as root"))
         }
         None => Ok(()),
     }

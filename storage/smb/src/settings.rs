@@ -12,7 +12,7 @@ stead_module::settings! {
         live discovery: bool = true;
         /// The server's name in Finder and Explorer.
         live name: String = "stead".to_owned();
-        /// The name or id of the node that serves SMB if there is no floating address ([smb.md](smb.md#several-nodes)).
+        /// The name or id of the node that serves SMB while it is online, unless there is a floating address ([smb.md](smb.md#several-nodes)).
         live node: Option<String> = None, format("string");
         /// Makes byte-range locks conflict with those of mounts and NFS. A handle with a lock then cannot survive a reconnect.
         live posix_locking: bool = true;

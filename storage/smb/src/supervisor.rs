@@ -4,13 +4,15 @@ use crate::config::Global;
 use crate::discovery::{self, Announcement};
 use crate::logins::Logins;
 use crate::notify::Notifications;
+use crate::placement::Duty;
 use crate::samba::{self, Samba};
 use crate::sessions::Sessions;
 use crate::shares::{self, Share};
-use crate::{Server, hook, placement, unavailable};
+use crate::{Server, hook, unavailable};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_event::{Position, Tenant};
+use stead_module::roles::Tenure;
 use stead_module::{Failure, text};
 use stead_runtime::Backoff;
 use tokio::net::{UnixListener, UnixStream};
@@ -21,6 +23,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Passwords and keys expire, and encryption keys arrive, without an event.
 const LOGINS_INTERVAL: Duration = Duration::from_secs(5);
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(10);
+/// After this many failures in a row, another node takes over.
+const MAX_FAILURES: u32 = 3;
 const RESTART: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 /// A run of this length resets the backoff.
 const STABLE: Duration = Duration::from_secs(60);
@@ -43,6 +47,8 @@ struct Running {
 struct Supervisor {
     server: Arc<Server>,
     running: Option<Running>,
+    /// Kept until Samba has stopped.
+    tenure: Option<Tenure>,
     failures: u32,
     /// The last failure of Samba, and the earliest time of the next start.
     retry: Option<(Failure, Instant)>,
@@ -51,7 +57,7 @@ struct Supervisor {
 pub async fn run(server: Arc<Server>, mut refreshes: mpsc::Receiver<oneshot::Sender<()>>) {
     let (host, system) = (server.host.clone(), Tenant::system());
     let mut shutdown = host.tasks().shutdown_signal();
-    let mut supervisor = Supervisor { server, running: None, failures: 0, retry: None };
+    let mut supervisor = Supervisor { server, running: None, tenure: None, failures: 0, retry: None };
     let mut waiting = None;
     loop {
         let position = host.context().tail.head(&system).seq;
@@ -90,8 +96,12 @@ fn notifications_failed(error: std::io::Error) -> Failure {
 impl Supervisor {
     /// Brings Samba in line with the log and the settings, and publishes the outcome.
     async fn reconcile(&mut self) {
-        let status = match self.wanted().await {
-            Ok(Wanted::Serve(global, shares)) => self.serve(global, shares).await,
+        let status = match self.wanted() {
+            Ok(Wanted::Serve(global, shares, tenure)) => {
+                let status = self.serve(global, shares).await;
+                self.tenure = tenure.filter(|_| self.running.is_some());
+                status
+            }
             Ok(Wanted::Standby(reason)) => self.stop_with(Ok(reason)).await,
             Err(failure) => self.stop_with(Err(failure)).await,
         };
@@ -104,7 +114,7 @@ impl Supervisor {
         *server.status.lock() = status;
     }
 
-    async fn wanted(&self) -> Result<Wanted, Failure> {
+    fn wanted(&self) -> Result<Wanted, Failure> {
         let (host, global) = (&self.server.host, Global::read(&self.server)?);
         if self.running.is_none() {
             samba::check_machine()?;
@@ -113,8 +123,10 @@ impl Supervisor {
         if shares.is_empty() {
             return Ok(Wanted::Standby("no bucket is shared".into()));
         }
-        let standby = placement::standby_reason(host, &global).await?;
-        Ok(standby.map_or(Wanted::Serve(global, shares), Wanted::Standby))
+        Ok(match self.server.placement.duty(&global)? {
+            Duty::Serve(tenure) => Wanted::Serve(global, shares, tenure),
+            Duty::Standby(reason) => Wanted::Standby(reason),
+        })
     }
 
     async fn serve(&mut self, global: Global, mut shares: Vec<Share>) -> Result<String, Failure> {
@@ -136,6 +148,9 @@ impl Supervisor {
             let delay = RESTART.delay(self.failures, &self.server.host.context().rng);
             self.retry = Some((failure.clone(), Instant::now() + delay));
             self.server.metrics.failures.inc();
+            if self.failures >= MAX_FAILURES {
+                self.server.placement.report_repeated_failure();
+            }
             return self.stop_with(Err(failure)).await;
         }
         match duplicate {
@@ -152,7 +167,9 @@ impl Supervisor {
             return;
         };
         // Another node may have revoked the user's access a moment ago.
-        let caught_up = timeout(QUORUM_TIMEOUT, self.server.host.context().caught_up()).await;
+        // The wait must not keep Samba running beyond the lease.
+        let limit = self.tenure.as_ref().map_or(QUORUM_TIMEOUT, Tenure::remaining);
+        let caught_up = timeout(limit, self.server.host.context().caught_up()).await;
         let run = self.running.as_ref().map(|running| running.started);
         self.reconcile().await;
         let Some(running) = self.running.as_mut().filter(|running| Some(running.started) == run) else {
@@ -188,11 +205,12 @@ impl Supervisor {
             }
             running.samba.stop().await;
         }
+        self.tenure = None;
     }
 }
 
 enum Wanted {
-    Serve(Global, Vec<Share>),
+    Serve(Global, Vec<Share>, Option<Tenure>),
     /// The reason why this node does not run Samba.
     Standby(String),
 }

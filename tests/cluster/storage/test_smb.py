@@ -430,6 +430,49 @@ def test_one_node_serves_and_a_setting_moves_it(cluster):
     assert Smb(other, login).get("file") == b"text"
 
 
+def test_the_server_moves_under_a_lease(hosts):
+    first = share(hosts)
+    login = user(first, "alice")
+    for name in ("second", "third"):
+        hosts.add("--name", name)
+    hosts.settle()
+    first.wait_can_lose(1)
+    assert Smb(first, login).put("before", b"one") == "OK"
+    (role,) = (role for role in first.status()["roles"] if role["name"] == "SMB")
+    assert sorted(role["standby"]) == ["second", "third"]
+
+    # The old server keeps running, so it must stop by itself before the next one starts.
+    first.host.cut()
+    others = hosts.nodes[1:]
+    (successor,) = wait_for(lambda: [node for node in others if node.json("smb", "list")["serving"]])
+    assert not first.json("smb", "list")["serving"]
+    assert Smb(successor, login).get("before") == b"one"
+
+    first.host.heal()
+    hosts.settle()
+    wait_for(lambda: "serves SMB" in first.json("smb", "list")["status"] and not first.json("smb", "list")["next"])
+    assert serving(hosts) == [successor]
+
+    # A setting prefers a node, but does not tie the server to it.
+    preferred = next(node for node in others if node is not successor)
+    first.run("config", "set", "smb.node", preferred.status()["node"])
+    wait_for(lambda: serving(hosts) == [preferred])
+    preferred.kill()
+    (successor,) = wait_for(lambda: serving(hosts))
+    assert Smb(successor, login).put("after", b"two") == "OK"
+
+
+def test_can_lose_names_a_server_that_cannot_move(cluster):
+    server = share(cluster)
+    cluster.settings = ""
+    cluster.of(3)
+    server.wait_can_lose(1)
+    losses = server.json("cluster", "can-lose")["losses"]
+    stopped = {loss["ids"][0]: [role["name"] for role in loss["stops"]] for loss in losses if loss["stops"]}
+    assert stopped == {server.status()["node"]: ["SMB"]}
+    assert "available, except SMB" in server.run("cluster", "can-lose").stdout
+
+
 @pytest.fixture
 def floating(lab):
     for cluster in made(lab):

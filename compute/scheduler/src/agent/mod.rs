@@ -111,7 +111,7 @@ impl Agent {
             .find(|driver| driver.module() == kind.module())
     }
 
-    fn engines(&self) -> BTreeMap<String, String> {
+    pub fn engines(&self) -> BTreeMap<String, String> {
         let is_cluster = self.scheduler.snapshot().is_ok_and(|snapshot| snapshot.peers.len() > 1);
         let describe = |driver: Arc<Box<dyn Driver>>| {
             let needed = [driver.programs(), vec![(programs::runtime(), "runc")]].concat();

@@ -19,9 +19,35 @@ pub struct Cluster {
     /// The effect of each single failure: nodes first, then shared failure domains.
     #[serde(default)]
     pub losses: Vec<NodeLoss>,
+    /// The services that one node provides at a time.
+    #[serde(default)]
+    pub roles: Vec<ClusterRole>,
     /// Pending join requests.
     #[serde(default)]
     pub waiting: Vec<WaitingNode>,
+}
+
+/// A service that one node provides at a time.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ClusterRole {
+    /// The service, such as `SMB`.
+    pub name: String,
+    /// The node that holds the role, or is about to. Absent if no online node can.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub holder: Option<String>,
+    /// The other nodes that can take it over.
+    pub standby: Vec<String>,
+    /// Each unmet need, as the node's name and the reason.
+    pub limits: Vec<String>,
+}
+
+/// A service that a failure would stop, although the cluster continues.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct StoppedRole {
+    /// The service, such as `SMB`.
+    pub name: String,
+    /// Why no remaining node can take it over.
+    pub reason: String,
 }
 
 /// A member of the cluster.
@@ -162,6 +188,9 @@ pub struct NodeLoss {
     pub unverified: bool,
     /// Whether reads and writes remain available.
     pub service_goes_on: bool,
+    /// The services that stop nevertheless.
+    #[serde(default)]
+    pub stops: Vec<StoppedRole>,
     /// Remaining voters.
     pub votes: u64,
     /// Voters required for a quorum.
@@ -213,6 +242,31 @@ pub struct Ticket {
 pub struct Approve {
     /// The code that the joining node prints.
     pub code: String,
+}
+
+/// The query of `POST /api/v1/cluster/approve`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ApproveQuery {
+    /// Respond as soon as the node is admitted, before it has caught up.
+    #[serde(default)]
+    pub no_wait: bool,
+}
+
+/// `POST /api/v1/cluster/nodes/{node}/catch-up`
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct CatchUp {
+    /// Remove the node if it never starts to receive the log. Set it only for a node that was just approved.
+    #[serde(default)]
+    pub undo_join: bool,
+}
+
+/// A member that has caught up with the leader.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct CaughtUp {
+    /// The node's public key.
+    pub node: String,
+    /// Problems that remain, such as a member that the node cannot connect to.
+    pub warnings: Vec<super::Warning>,
 }
 
 /// `POST /api/v1/cluster/stop`

@@ -52,6 +52,9 @@ pub use series::*;
 pub use start::*;
 pub use upkeep::*;
 
+/// The response header that says whether a list was cut short: `true` or `false`.
+pub const TRUNCATED_HEADER: &str = "x-stead-truncated";
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

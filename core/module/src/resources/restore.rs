@@ -152,7 +152,10 @@ impl Restore {
     pub async fn find(&self, kind: &Kind, name: &str) -> Result<Item> {
         let items = self.backup.list(kind).await?;
         items.iter().find(|item| item.name == name).cloned().ok_or_else(|| {
-            let others = Vec::from_iter(items.iter().take(20).map(|item| item.name.as_str())).join(", ");
+            let mut others = Vec::from_iter(items.iter().take(20).map(|item| item.name.as_str())).join(", ");
+            if items.len() > 20 {
+                others += &format!(" and {} more", items.len() - 20);
+            }
             let others = if others.is_empty() { others } else { format!(" (it has {others})") };
             not_found(format!("the snapshot has no {}/{name}{others}", kind.name))
                 .next("check the name and --tenant, or choose another snapshot with --snapshot")

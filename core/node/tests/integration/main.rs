@@ -2,4 +2,5 @@
 #![allow(clippy::unwrap_used)]
 
 mod lifecycle;
+mod roles;
 mod state;

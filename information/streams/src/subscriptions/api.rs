@@ -395,7 +395,7 @@ async fn dead_letters(
     streams.subscription(&caller, &name, false)?;
     let letters =
         streams.tables()?.scan(&DEAD_LETTERS, &prefix(&name), Some(&numbered(&name, after)), PAGE + 1)?;
-    let headers = [("x-stead-truncated", (letters.len() > PAGE).to_string())];
+    let headers = [(stead_module::api::wire::TRUNCATED_HEADER, (letters.len() > PAGE).to_string())];
 
     let described = letters.into_iter().take(PAGE).map(|(_, own)| {
         Ok(DeadLetterInfo {

@@ -1,9 +1,10 @@
 //! `node drain`.
 
-use super::{copies_of, named, print_risk, verify};
+use super::{copies_of, named, verify};
 use crate::args::Global;
 use crate::client::{Client, Needs, Url, find};
 use crate::codes;
+use crate::commands::can_lose::print_risk;
 use crate::commands::{progress, workload_risks};
 use crate::failure::{self, Failure};
 use crate::output;
