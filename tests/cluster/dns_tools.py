@@ -39,8 +39,8 @@ def wait_for_answer(server, name, *expected):
     wait_for(matches, otherwise=f"{server} does not answer {name} with {expected}")
 
 
-def wait_for_mdns(expected):
-    command = ["/usr/bin/python3", "-B", Path(__file__).with_name("mdns_client.py"), CLIENT, *expected]
+def wait_for_mdns(expected, client=CLIENT):
+    command = ["/usr/bin/python3", "-B", Path(__file__).with_name("mdns_client.py"), client, *expected]
 
     def matches():
         found = json.loads(subprocess.check_output(command))
@@ -50,13 +50,26 @@ def wait_for_mdns(expected):
     wait_for(matches, otherwise=f"mDNS does not answer {expected}")
 
 
+@contextlib.contextmanager
+def mdns_cache(name):
+    """Resolves a name once. Yields a function that returns the addresses in the client's cache."""
+    command = ["/usr/bin/python3", "-B", Path(__file__).with_name("mdns_client.py"), CLIENT, "--watch", name]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+
+        def cached():
+            print(file=process.stdin, flush=True)
+            return json.loads(process.stdout.readline())[name]
+
+        yield cached
+
+
 def address(node):
     return f"{NET}.{node.host.number}"
 
 
-def add(cluster, name, *options, listen="0.0.0.0:7300"):
-    """Adds a node that listens on all addresses."""
-    node = cluster.new()
+def add(cluster, name, *options, listen="0.0.0.0:7300", node=None):
+    """Adds a node that listens on all addresses. `node` is one from `cluster.new()` whose host is prepared."""
+    node = node or cluster.new()
     node.listen, options = listen, ["--name", name, "--enable", "dns", *options]
     cluster.nodes.append(node)
     if len(cluster.nodes) == 1:

@@ -1,8 +1,9 @@
 //! Decides whether a query is answered from the zone, forwarded or refused.
 
 use crate::Server;
+use crate::location::Location;
 use crate::message::{CLASS_INTERNET, Query, Reply, Transport};
-use crate::zone::{Lookup, Record, Zone};
+use crate::zone::{Lookup, Zone};
 use simple_dns::rdata::{NS, RData, SOA};
 use simple_dns::{CLASS, Name, PacketFlag, QTYPE, RCODE, ResourceRecord, TYPE};
 use std::net::IpAddr;
@@ -21,13 +22,12 @@ fn record<'a>(owner: Name<'a>, data: RData<'a>) -> ResourceRecord<'a> {
     ResourceRecord::new(owner, CLASS::IN, TTL_SECS, data)
 }
 
-fn address_records<'a>(owner: &Name<'a>, source: Option<&Record>) -> Vec<ResourceRecord<'a>> {
+fn address_records<'a>(owner: &Name<'a>, addresses: &[IpAddr]) -> Vec<ResourceRecord<'a>> {
     let data = |address: &IpAddr| match *address {
         IpAddr::V4(address) => RData::A(address.into()),
         IpAddr::V6(address) => RData::AAAA(address.into()),
     };
-    let addresses = source.into_iter().flat_map(|source| &source.addresses);
-    addresses.map(|address| record(owner.clone(), data(address))).collect()
+    addresses.iter().map(|address| record(owner.clone(), data(address))).collect()
 }
 
 /// No server copies the zone, so only the negative TTL matters.
@@ -53,8 +53,8 @@ fn asks_for_location(query: &Query) -> bool {
     asks_for(query, QTYPE::ANY) || types.into_iter().any(|record_type| asks_for(query, record_type))
 }
 
-/// Returns `None` if another server is responsible.
-fn from_zone<'a>(zone: &'a Zone, query: &Query) -> Option<Reply<'a>> {
+/// `server` is the address at which `client` has asked. Returns `None` if another server is responsible.
+fn from_zone<'a>(zone: &'a Zone, query: &Query, client: IpAddr, server: IpAddr) -> Option<Reply<'a>> {
     let (apex, owner) = (zone.apex.as_deref(), &query.owner);
     let (code, found, apex) = match zone.lookup(&query.name) {
         Lookup::Found(found) => (RCODE::NoError, found, apex),
@@ -63,17 +63,21 @@ fn from_zone<'a>(zone: &'a Zone, query: &Query) -> Option<Reply<'a>> {
         Lookup::Override(found) if asks_for_location(query) => (RCODE::NoError, Some(found), None),
         Lookup::Override(_) | Lookup::Outside => return None,
     };
+
+    let location = Location::of_client(&zone.members, zone.own(), client.to_canonical(), server);
+    let resolved = found.and_then(|found| zone.resolve(found, &location));
+
     let mut reply = Reply::new(code);
     reply.flags = PacketFlag::AUTHORITATIVE_ANSWER;
-    reply.answers = address_records(owner, found);
+    reply.answers = address_records(owner, &resolved.map(|(_, addresses)| addresses).unwrap_or_default());
     reply.answers.retain(|answer| asks_for(query, QTYPE::ANY) || asks_for(query, answer.rdata.type_code()));
     let Some(apex) = apex else { return Some(reply) };
     if query.name == apex && asks_for(query, TYPE::SOA) {
         reply.answers.push(record(owner.clone(), start_of_authority(apex)));
     } else if query.name == apex && asks_for(query, TYPE::NS) {
-        for server in &zone.name_servers {
-            let name = Name::new_unchecked(server);
-            reply.additional.extend(address_records(&name, zone.records.get(server)));
+        for member in zone.name_servers(&location) {
+            let name = Name::new_unchecked(&format!("{}.{apex}", zone.labels[&member.id])).into_owned();
+            reply.additional.extend(address_records(&name, &location.select(member, &member.report.own)));
             reply.answers.push(record(owner.clone(), RData::NS(NS(name))));
         }
     }
@@ -85,7 +89,13 @@ fn from_zone<'a>(zone: &'a Zone, query: &Query) -> Option<Reply<'a>> {
 
 impl Server {
     /// Never waits, so that slow upstream servers cannot delay the cluster's own names.
-    pub(crate) fn decide(&self, packet: &[u8], client: IpAddr, transport: Transport) -> Action {
+    pub(crate) fn decide(
+        &self,
+        packet: &[u8],
+        client: IpAddr,
+        server: IpAddr,
+        transport: Transport,
+    ) -> Action {
         let Some(query) = Query::parse(packet) else {
             self.queries.count("malformed");
             return Action::Drop;
@@ -104,7 +114,7 @@ impl Server {
             ("answered", crate::forward::probe_reply(&query))
         } else if !may_query || is_transfer || query.class != CLASS_INTERNET {
             ("refused", Reply::new(RCODE::Refused))
-        } else if let Some(reply) = from_zone(&zone, &query) {
+        } else if let Some(reply) = from_zone(&zone, &query, client, server) {
             ("answered", reply)
         } else if !may_forward || !query.wants_recursion {
             ("refused", Reply::new(RCODE::Refused))

@@ -1,7 +1,8 @@
 //! The API route that lists the records.
 
 use crate::forward::State;
-use crate::zone::{Purpose, Record};
+use crate::location::Location;
+use crate::zone::{Record, Zone};
 use crate::{NAME, Server, monitor};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -58,25 +59,29 @@ fn texts(items: &[impl ToString]) -> Vec<String> {
     items.iter().map(ToString::to_string).collect()
 }
 
-fn describe((name, record): (&String, &Record)) -> DnsRecord {
-    let purpose = match record.purpose {
-        Purpose::Cluster => "cluster",
-        Purpose::Node => "node",
-        Purpose::App => "app",
-        Purpose::S3 => "s3",
+/// Describes a record as a client in this node's main network sees it.
+fn describe(zone: &Zone, name: &str, record: &Record) -> DnsRecord {
+    let purpose = match record {
+        Record::Cluster => "cluster",
+        Record::Node(_) => "node",
+        Record::App => "app",
+        Record::S3 => "s3",
     };
+    let (member, addresses) = zone.resolve(record, &Location::near(zone.own())).unzip();
+
     DnsRecord {
-        name: name.clone(),
+        name: name.to_owned(),
         purpose: purpose.to_owned(),
-        node: record.node.as_ref().map(|(_, label)| label.clone()),
-        addresses: texts(&record.addresses),
+        node: member.map(|member| zone.labels[&member.id].clone()),
+        addresses: texts(&addresses.unwrap_or_default()),
     }
 }
 
 async fn status(api: ApiContext) -> Result<Json<DnsStatus>, ApiError> {
     let server = api.service::<Server>()?;
     let (zone, problems) = (server.zone(), monitor::problems(&server));
-    let mut records: Vec<_> = zone.records.iter().map(describe).collect();
+    let mut records: Vec<_> =
+        zone.records.iter().map(|(name, record)| describe(&zone, name, record)).collect();
     // Each name follows its parent.
     records.sort_by(|a, b| a.name.rsplit('.').cmp(b.name.rsplit('.')));
     let upstreams = server.forwarder.upstreams().unwrap_or_default();
@@ -93,7 +98,7 @@ async fn status(api: ApiContext) -> Result<Json<DnsStatus>, ApiError> {
     Ok(Json(DnsStatus {
         name: zone.apex.clone(),
         records,
-        servers: texts(&zone.servers),
+        servers: texts(&zone.servers()),
         listening,
         upstreams: upstreams.collect(),
         mdns,

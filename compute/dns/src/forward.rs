@@ -3,19 +3,21 @@
 //! A probe asks for a random name in a domain that only this cluster's nodes answer. If it returns with an
 //! answer, the upstream server sends queries back to the cluster.
 
-use crate::message::{Query, Reply, Transport, response_code};
+use crate::message::{MAX_UDP_BYTES, Query, Reply, Transport, response_code};
 use crate::settings::{MAX_UPSTREAMS, Settings, parse_upstream};
 use crate::{INTERVAL, zone};
 use parking_lot::Mutex;
 use simple_dns::rdata::{RData, TXT};
 use simple_dns::{CLASS, RCODE, ResourceRecord, TYPE};
-use std::net::SocketAddr;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use stead_module::Host;
 use stead_runtime::Rng;
 use stead_scheduler::exchange;
+use tokio::net::UdpSocket;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -23,6 +25,8 @@ const MAX_FORWARDS: usize = 256;
 /// The time limit for one upstream server.
 const TIMEOUT: Duration = Duration::from_secs(2);
 const PROBE_INTERVAL: Duration = Duration::from_secs(15);
+/// The member's report waits for this probe.
+const MEMBER_TIMEOUT: Duration = Duration::from_millis(700);
 const PROBE_TEXT: &str = "stead forwarding loop";
 
 /// The result of the last probe, best first.
@@ -141,9 +145,28 @@ impl Forwarder {
         last
     }
 
-    async fn probe(&self, address: SocketAddr) {
+    fn probe_query(&self) -> Option<Query> {
         let name = format!("{}.{}", hex::encode(self.rng.bytes::<8>()), self.probe_domain);
-        let Some(query) = Query::new(&name, TYPE::TXT) else {
+        Query::new(&name, TYPE::TXT)
+    }
+
+    /// Succeeds if a node of this cluster answers a query from `source` to `target`.
+    pub async fn probe_member(&self, source: IpAddr, target: SocketAddr) -> io::Result<()> {
+        let query = self.probe_query().ok_or(io::ErrorKind::InvalidInput)?;
+        let socket = UdpSocket::bind((source, 0)).await?;
+        socket.connect(target).await?;
+        socket.send(&query.bytes).await?;
+
+        let mut response = Vec::with_capacity(MAX_UDP_BYTES);
+        timeout(MEMBER_TIMEOUT, socket.recv_buf(&mut response)).await??;
+        match query.is_answered_by(&response, [0, 0]) && is_probe_reply(&response) {
+            true => Ok(()),
+            false => Err(io::Error::other("another DNS server has answered")),
+        }
+    }
+
+    async fn probe(&self, address: SocketAddr) {
+        let Some(query) = self.probe_query() else {
             return;
         };
         let state = match self.request(address, &query, Transport::Udp).await {

@@ -100,7 +100,8 @@ impl Sockets {
         let socket = UdpSocket::bind(address).await?;
         let address = socket.local_addr()?;
         let (listener, tasks) = (Listener::bind(address).await?, server.host.tasks().group());
-        let (udp, mut shutdown) = (serve_udp(server.clone(), Arc::new(socket)), tasks.shutdown_signal());
+        let udp = serve_udp(server.clone(), Arc::new(socket), address.ip());
+        let mut shutdown = tasks.shutdown_signal();
         tasks.spawn(TaskKind::Listener, "dns udp", async move {
             tokio::select! {
                 () = udp => {}
@@ -115,7 +116,7 @@ impl Sockets {
         let runtime = Runtime { tasks: tasks.clone(), ..server.host.runtime() };
         let server = server.clone();
         let tcp = serve_raw_tcp(listener, options, runtime, move |stream, peer| {
-            let connection = serve_connection(server.clone(), stream, peer);
+            let connection = serve_connection(server.clone(), stream, peer, address.ip());
             async move { connection.await.unwrap_or_default() }
         });
         tasks.spawn(TaskKind::Listener, "dns tcp", tcp);
@@ -126,13 +127,13 @@ impl Sockets {
 }
 
 /// Clients retry, so it ignores errors of single datagrams.
-async fn serve_udp(server: Arc<Server>, socket: Arc<UdpSocket>) {
+async fn serve_udp(server: Arc<Server>, socket: Arc<UdpSocket>, local: IpAddr) {
     let mut buffer = vec![0; MAX_QUERY_BYTES];
     loop {
         let Ok((length, client)) = socket.recv_from(&mut buffer).await else {
             continue;
         };
-        match server.decide(&buffer[..length], client.ip(), Transport::Udp) {
+        match server.decide(&buffer[..length], client.ip(), local, Transport::Udp) {
             Action::Drop => {}
             Action::Reply(reply) => drop(socket.send_to(&reply, client).await),
             Action::Forward(query, permit) => {
@@ -148,10 +149,15 @@ async fn serve_udp(server: Arc<Server>, socket: Arc<UdpSocket>) {
     }
 }
 
-async fn serve_connection(server: Arc<Server>, mut stream: TcpStream, peer: Peer) -> Option<()> {
+async fn serve_connection(
+    server: Arc<Server>,
+    mut stream: TcpStream,
+    peer: Peer,
+    local: IpAddr,
+) -> Option<()> {
     loop {
         let packet = timeout(TCP_TIMEOUT, read_message(&mut stream, MAX_QUERY_BYTES)).await;
-        let reply = match server.decide(&packet.ok()?.ok()?, peer.remote?.ip(), Transport::Tcp) {
+        let reply = match server.decide(&packet.ok()?.ok()?, peer.remote?.ip(), local, Transport::Tcp) {
             Action::Drop => return None,
             Action::Reply(reply) => reply,
             Action::Forward(query, _permit) => server.forward(&query, Transport::Tcp).await?,

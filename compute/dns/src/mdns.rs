@@ -1,13 +1,20 @@
-//! Announces the node with multicast DNS, and the cluster's `.local` names that lead to this node.
+//! Announces the node with multicast DNS, and on each link the cluster's `.local` names that lead to this node there.
 
-use crate::zone::{self, Purpose, Zone};
-use crate::{Server, members};
+use crate::location::Location;
+use crate::zone::{self, Record, Zone};
+use crate::{Server, report};
 use mdns_sd::{ServiceDaemon, ServiceInfo};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::time::Duration;
+use stead_event::NodeId;
 use stead_module::standard_ports::port_of;
+use tokio::time::Instant;
 
 const MAX_INSTANCE_BYTES: usize = 63;
+/// The seconds after a change at which the shared names are announced. The library fixes the TTL at two minutes, so
+/// a failover depends on announcements that flush the caches, and Wi-Fi loses some.
+const REPEATS: [u64; 4] = [0, 3, 7, 15];
 
 /// The library announces a host name only as the target of a service, so each name has one.
 #[derive(Clone, PartialEq)]
@@ -22,10 +29,10 @@ struct Service {
 }
 
 impl Service {
-    fn new(server: &Server, module: &str, instance: String, addresses: &[IpAddr]) -> Option<Self> {
+    fn new(server: &Server, module: &str, instance: String, addresses: BTreeSet<IpAddr>) -> Option<Self> {
         let registry = server.host.registry();
         let has_tls = registry.endpoints().get(module)?.starts_with("https:");
-        let addresses = Vec::from_iter(addresses.iter().copied().filter(|address| !address.is_loopback()));
+        let addresses = Vec::from_iter(addresses.into_iter().filter(|address| !address.is_loopback()));
         let service = Self {
             service_type: if has_tls { "_https._tcp.local." } else { "_http._tcp.local." },
             instance: format!("{instance:.MAX_INSTANCE_BYTES$}"),
@@ -37,44 +44,54 @@ impl Service {
     }
 }
 
+/// This node's addresses on the links where a record leads to it.
+fn own_addresses(zone: &Zone, record: &Record) -> BTreeSet<IpAddr> {
+    let own = zone.own();
+    let resolved =
+        own.report.links.iter().filter_map(|link| zone.resolve(record, &Location::on_link(own, link)));
+    resolved.filter(|(member, _)| member.id == own.id).flat_map(|(_, addresses)| addresses).collect()
+}
+
 /// The services that this node should announce, by host name.
 async fn wanted(server: &Server, zone: &Zone) -> BTreeMap<String, Service> {
-    let (own, mut services) = (&server.host.context().node, BTreeMap::new());
-    let console = server.host.registry().listener_address("web");
+    let mut services = BTreeMap::new();
+    let console = server.host.registry().listener_address(report::CONSOLE);
     if !server.settings().mdns || console.is_none_or(|console| console.ip().is_loopback()) {
         return services;
     }
-    let (smb_name, announces_smb) = members::smb_host_name(&server.host).await.unwrap_or_default();
-    if let Some(label) = zone.labels.get(own) {
-        let name = format!("{label}.local");
-        let label = match name == smb_name || zone.apex.as_ref() == Some(&name) {
-            true => zone::with_id(label, own),
-            false => label.clone(),
-        };
-        let addresses = members::report(server).await.node;
-        let service = Service::new(server, "web", format!("Stead on {label}"), &addresses);
-        services.extend(service.map(|service| (format!("{label}.local"), service)));
-    }
+
+    let own = &zone.own().id;
+    let (smb_name, _) = report::smb_server(&server.host).await;
+    let label = &zone.labels[own];
+    let label = match [&smb_name, &zone.apex].contains(&&Some(format!("{label}.local"))) {
+        true => zone::with_id(label, own),
+        false => label.clone(),
+    };
+    let addresses = own_addresses(zone, &Record::Node(own.clone()));
+    let service = Service::new(server, report::CONSOLE, format!("Stead on {label}"), addresses);
+    services.extend(service.map(|service| (format!("{label}.local"), service)));
+
     let Some(apex) = zone.apex.as_ref().filter(|apex| apex.ends_with(".local")) else {
         return services;
     };
     for (name, record) in &zone.records {
-        let module = match record.purpose {
-            Purpose::Cluster | Purpose::Node => "web",
-            Purpose::App => "ingress",
-            Purpose::S3 => "s3",
-        };
-        let is_own = record.node.as_ref().is_some_and(|(node, _)| node == own);
-        let is_announced_by_smb = announces_smb && *name == smb_name;
-        if is_own && zone::is_within(name, apex) && !name.starts_with('*') && !is_announced_by_smb {
+        if zone::is_within(name, apex) && !name.starts_with('*') {
             let instance = name.strip_suffix(".local").unwrap_or(name).replace('.', " ");
-            if let Some(mut service) = Service::new(server, module, instance, &record.addresses) {
-                service.is_shared = true;
-                services.insert(name.clone(), service);
-            }
+            let service = Service::new(server, record.module(), instance, own_addresses(zone, record));
+            services.extend(service.map(|service| (name.clone(), Service { is_shared: true, ..service })));
         }
     }
     services
+}
+
+/// The online members and their claims. After a change, caches may have another node's address for a name.
+fn claims(zone: &Zone) -> Vec<(NodeId, Vec<Option<i64>>)> {
+    let mut claims = Vec::new();
+    for member in zone.members.iter().filter(|member| member.is_online) {
+        let times = member.report.listeners.values().map(|listener| listener.held_since);
+        claims.push((member.id.clone(), times.collect()));
+    }
+    claims
 }
 
 #[derive(Default)]
@@ -83,6 +100,9 @@ pub struct Announcer {
     daemon: Option<ServiceDaemon>,
     /// The services and their full names, by host name.
     registered: BTreeMap<String, (Service, String)>,
+    claims: Vec<(NodeId, Vec<Option<i64>>)>,
+    /// The times of the remaining [repeats](REPEATS).
+    repeats: Vec<Instant>,
 }
 
 impl Drop for Announcer {
@@ -95,7 +115,19 @@ impl Drop for Announcer {
 impl Announcer {
     /// Returns the host names that this node announces.
     pub async fn update(&mut self, server: &Server) -> Result<Vec<String>, String> {
-        let wanted = wanted(server, &server.zone()).await;
+        let zone = server.zone();
+        let wanted = wanted(server, &zone).await;
+
+        let claims = claims(&zone);
+        let is_new = |(name, service): (&String, &Service)| {
+            self.registered.get(name).is_none_or(|(old, _)| old != service)
+        };
+        if claims != self.claims || wanted.iter().any(is_new) {
+            let now = Instant::now();
+            self.repeats = REPEATS.iter().map(|secs| now + Duration::from_secs(*secs)).collect();
+            self.claims = claims;
+        }
+
         // The certificate already has the names below the cluster's.
         let own = wanted.iter().filter(|(_, service)| !service.is_shared);
         *server.certificate_names.0.lock() = own.map(|(name, _)| name.clone()).collect();
@@ -118,8 +150,14 @@ impl Announcer {
                 self.registered.remove(&name);
             }
         }
+
+        let now = Instant::now();
+        let is_due = self.repeats.iter().any(|time| *time <= now);
+        self.repeats.retain(|time| *time > now);
+
         for (name, service) in wanted {
-            if self.registered.contains_key(&name) {
+            // Registering a service again repeats its announcement.
+            if self.registered.contains_key(&name) && !(is_due && service.is_shared) {
                 continue;
             }
             let mut info = ServiceInfo::new(

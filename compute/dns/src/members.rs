@@ -1,173 +1,210 @@
-//! Each node's report of its addresses, and the poll that collects the reports without a leader.
+//! Polls the members for their reports without a leader, and probes the routes to those at other sites.
 
-use crate::listen::is_tunnel;
-use crate::{Server, settings};
-use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use crate::Server;
+use crate::machine::Machine;
+use crate::report::{DnsReport, Report};
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use stead_event::NodeId;
-use stead_module::addresses::primary_address;
-use stead_module::{Host, MemberError};
-use tokio::time::timeout;
+use stead_module::MemberError;
+use stead_module::cluster::MemberStatus;
+use tokio::time::{Instant, timeout_at};
 
-const TIMEOUT: Duration = Duration::from_secs(2);
+pub const TIMEOUT: Duration = Duration::from_secs(2);
 /// A member is offline after it has missed this many polls in a row. One slow response must not move a name.
 const MAX_MISSES: u32 = 2;
-
-stead_module::requests! {
-    pub DnsReport -> Report;
-    /// The `smb` module handles it. The response is its mDNS host name, and whether this node announces that
-    /// now.
-    SmbHostName -> Option<(String, bool)>;
-}
-
-/// A service's list is empty if the node does not run it, and has the floating address if it answers there.
-#[derive(Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Report {
-    /// The start of the module, by the node's own clock.
-    pub started_micros: i64,
-    /// The floating address, while this node holds it.
-    pub floating: Option<IpAddr>,
-    /// The node's own addresses.
-    pub node: Vec<IpAddr>,
-    pub console: Vec<IpAddr>,
-    pub ingress: Vec<IpAddr>,
-    pub s3: Vec<IpAddr>,
-    /// The addresses of its DNS server that clients should use.
-    pub servers: Vec<SocketAddr>,
-    /// The host name that its SMB server announces.
-    pub smb_name: Option<String>,
-}
+const PROBE_INTERVAL: Duration = Duration::from_secs(10);
+/// A route outlasts two lost probes.
+const ROUTE_LIFETIME: Duration = Duration::from_secs(38);
 
 pub struct Member {
     pub id: NodeId,
     pub name: String,
     pub is_online: bool,
+    /// The members at its site, including itself.
+    pub site: BTreeSet<NodeId>,
     /// The last report, also while the member is offline.
     pub report: Report,
 }
 
-pub async fn smb_host_name(host: &Host) -> Option<(String, bool)> {
-    let response = host.request(&host.context().node, &SmbHostName, TIMEOUT).await;
-    response.ok().flatten()
-}
-
-/// The addresses that stand for this machine when a service listens on all of them.
-struct Machine {
-    ipv4: Option<IpAddr>,
-    ipv6: Option<IpAddr>,
-    floating: Option<IpAddr>,
-}
-
-impl Machine {
-    fn read(server: &Server) -> Self {
-        let (host, mut interfaces) = (&server.host, if_addrs::get_if_addrs().unwrap_or_default());
-        interfaces.retain(|interface| {
-            let is_internal = server.network.is_overlay(interface.ip()) || is_tunnel(interface);
-            !is_internal && !interface.is_loopback() && !interface.is_link_local()
-        });
-        let find = |address| interfaces.iter().find(|interface| Some(interface.ip()) == address);
-        // The default route can lead through a tunnel.
-        let first =
-            || interfaces.iter().min_by_key(|interface| (!interface.is_oper_up(), interface.ip().is_ipv6()));
-        let primary = find(primary_address()).or_else(first).map(if_addrs::Interface::ip);
-        let main = find(primary).map(|interface| &interface.name);
-        let ipv6 = interfaces.iter().filter_map(|interface| match interface.ip() {
-            IpAddr::V6(address) if Some(&interface.name) == main => Some(address),
-            _ => None,
-        });
-        // A unique local address outlasts a change of the provider's prefix.
-        let ipv6 = ipv6.min_by_key(|address| (!address.is_unique_local(), *address));
-        Self {
-            ipv4: primary.filter(IpAddr::is_ipv4),
-            ipv6: ipv6.map(IpAddr::V6),
-            floating: find(settings::floating_address(host)).map(if_addrs::Interface::ip),
-        }
-    }
-
-    /// The addresses of a listener. A listener on `::` also accepts IPv4.
-    fn addresses(&self, bound: IpAddr, floating: Option<IpAddr>) -> Vec<IpAddr> {
-        if !bound.is_unspecified() {
-            return vec![bound];
-        }
-        let ipv6 = self.ipv6.filter(|_| bound.is_ipv6());
-        floating.or(self.ipv4).into_iter().chain(ipv6).collect()
-    }
-}
-
-pub async fn report(server: &Server) -> Report {
-    let (host, listen) = (&server.host, server.network.listen.ip());
-    let machine = Machine::read(server);
-    let addresses = |module, floating| {
-        let bound = host.registry().listener_address(module);
-        let mut addresses = bound.map_or(Vec::new(), |bound| machine.addresses(bound.ip(), floating));
-        // A loopback address would send clients on other machines to themselves.
-        addresses.retain(|address| !address.is_loopback() || listen.is_loopback());
-        addresses
-    };
-    let own = machine.addresses(listen, None);
-    let mut servers = server.sockets.lock().listening.clone();
-    servers.retain(|server| own.contains(&server.ip()) || Some(server.ip()) == machine.floating);
-    let node = addresses("web", None);
-    let smb = smb_host_name(host).await;
-    Report {
-        started_micros: server.started_micros,
-        floating: machine.floating,
-        node: if node.is_empty() { own } else { node },
-        console: addresses("web", machine.floating),
-        ingress: addresses("ingress", machine.floating),
-        s3: addresses("s3", machine.floating),
-        servers,
-        smb_name: smb.and_then(|(name, is_announced)| is_announced.then_some(name)),
-    }
-}
-
-/// The last report of each member, and the number of polls that it has missed since.
 #[derive(Default)]
-pub struct Members(BTreeMap<NodeId, (Report, u32)>);
+struct Entry {
+    report: Option<Report>,
+    misses: u32,
+    is_pending: bool,
+    probed: Option<Instant>,
+    reached: Option<Instant>,
+}
 
-impl Members {
-    /// Returns all members, ordered by id.
-    pub async fn poll(&mut self, server: &Server) -> Vec<Member> {
-        let host = &server.host;
-        let responses = host.request_all(&DnsReport, TIMEOUT).await;
-        self.0.retain(|id, _| responses.iter().any(|(member, _)| member == id));
-        let mut unknown = Vec::new();
-        for (id, response) in responses {
-            match (response, self.0.get_mut(&id)) {
-                (Ok(report), _) => drop(self.0.insert(id, (report, 0))),
-                (Err(MemberError::Unreachable), Some((_, misses))) => *misses = misses.saturating_add(1),
-                (Err(_), Some((_, misses))) => *misses = MAX_MISSES,
-                (Err(_), None) => unknown.push(id),
+struct Response {
+    id: NodeId,
+    report: Result<Report, MemberError>,
+    /// The result of the probe, if there was one.
+    is_reached: Option<bool>,
+}
+
+/// The last report of each member. Requests outlast a poll, so that a dead member does not delay the others' news.
+pub struct Members<'a> {
+    server: &'a Server,
+    entries: BTreeMap<NodeId, Entry>,
+    pending: FuturesUnordered<BoxFuture<'a, Response>>,
+}
+
+fn addresses(status: &MemberStatus) -> impl Iterator<Item = IpAddr> + '_ {
+    status.addresses.iter().filter_map(|address| Some(address.parse::<SocketAddr>().ok()?.ip()))
+}
+
+/// `probe` has the addresses of all other members, if the route to this one is due for a probe.
+async fn request(server: &Server, id: NodeId, probe: Option<Vec<IpAddr>>) -> Response {
+    let report = server.host.request(&id, &DnsReport, TIMEOUT).await.map(Report::upcast);
+
+    // Two sites can use the same private network, and then another member could answer at this one's address.
+    let target = report.as_ref().ok().zip(probe).and_then(|(report, others)| {
+        let is_own = |address: IpAddr| !others.contains(&address) && Some(address) != report.floating;
+        report.servers.iter().copied().find(|target| target.is_ipv4() && is_own(target.ip()))
+    });
+
+    let is_reached = match target {
+        Some(target) => Some(reaches(server, target).await),
+        None => None,
+    };
+    Response { id, report, is_reached }
+}
+
+/// Whether a client in this node's main network could reach a member's DNS server. A tunnel that serves only this
+/// machine does not carry packets from that network.
+async fn reaches(server: &Server, target: SocketAddr) -> bool {
+    let main = Machine::read(server).links.into_iter().next().unwrap_or_default();
+    let Some(source) = main.iter().map(|network| network.addr()).find(IpAddr::is_ipv4) else {
+        return false;
+    };
+
+    let result = server.forwarder.probe_member(source, target).await;
+    result
+        .inspect_err(|error| tracing::debug!(%target, %error, "no route to a member at another site"))
+        .is_ok()
+}
+
+/// Whether `other` is in a LAN of `member`. The same private network at another site does not answer the probe.
+fn is_neighbour(member: &Member, other: &Member) -> bool {
+    let is_on_link = other.report.servers.iter().any(|server| member.report.is_on_link(&server.ip()));
+    is_on_link && member.report.reached.contains(&other.id)
+}
+
+impl<'a> Members<'a> {
+    pub fn new(server: &'a Server) -> Self {
+        Self { server, entries: BTreeMap::new(), pending: FuturesUnordered::new() }
+    }
+
+    /// Asks each member that has no request pending.
+    pub fn poll(&mut self) {
+        let host = &self.server.host;
+        let own = &host.context().node;
+        let statuses = host.cluster().members();
+
+        let mut ids = BTreeSet::from_iter(statuses.iter().map(|status| status.node.clone()));
+        ids.insert(own.clone());
+        self.entries.retain(|id, _| ids.contains(id));
+
+        let site = self.site_of(own, &statuses);
+        for id in ids {
+            let entry = self.entries.entry(id.clone()).or_default();
+            if std::mem::replace(&mut entry.is_pending, true) {
+                continue;
+            }
+
+            let is_due =
+                !site.contains(&id) && entry.probed.is_none_or(|time| time.elapsed() >= PROBE_INTERVAL);
+            let others = statuses.iter().filter(|status| status.node != id).flat_map(addresses);
+            let probe: Option<Vec<IpAddr>> = is_due.then(|| others.collect());
+            self.pending.push(Box::pin(request(self.server, id, probe)));
+        }
+    }
+
+    /// Receives responses until none is pending, or until the deadline.
+    pub async fn receive(&mut self, deadline: Instant) {
+        while let Ok(Some(response)) = timeout_at(deadline, self.pending.next()).await {
+            let Some(entry) = self.entries.get_mut(&response.id) else { continue };
+            entry.is_pending = false;
+
+            match response.report {
+                Ok(report) => {
+                    entry.report = Some(report);
+                    entry.misses = 0;
+                }
+                Err(MemberError::Unreachable) => entry.misses = entry.misses.saturating_add(1),
+                Err(_) => entry.misses = MAX_MISSES,
+            }
+
+            if let Some(is_reached) = response.is_reached {
+                entry.probed = Some(Instant::now());
+                entry.reached = if is_reached { entry.probed } else { entry.reached };
             }
         }
-        if !unknown.is_empty() {
-            self.add_from_membership(server, &unknown).await;
+    }
+
+    /// The members at other sites that have answered a recent probe.
+    pub fn reached(&self) -> BTreeSet<NodeId> {
+        let is_recent = |entry: &Entry| entry.reached.is_some_and(|time| time.elapsed() < ROUTE_LIFETIME);
+        self.entries.iter().filter(|(_, entry)| is_recent(entry)).map(|(id, _)| id.clone()).collect()
+    }
+
+    /// Returns all members, ordered by id.
+    pub fn list(&self) -> Vec<Member> {
+        let host = &self.server.host;
+        let statuses = host.cluster().members();
+
+        let mut members = Vec::new();
+        for (id, entry) in &self.entries {
+            let mut report = entry.report.clone().unwrap_or_else(|| self.assumed_report(id, &statuses));
+            if *id == host.context().node {
+                report.reached = self.reached();
+            }
+
+            members.push(Member {
+                id: id.clone(),
+                name: host.cluster().display_name(id),
+                is_online: entry.report.is_some() && entry.misses < MAX_MISSES,
+                site: self.site_of(id, &statuses),
+                report,
+            });
         }
-        let member = |(id, (report, misses)): (&NodeId, &(Report, u32))| Member {
-            id: id.clone(),
-            name: host.cluster().display_name(id),
-            is_online: *misses < MAX_MISSES,
-            report: report.clone(),
-        };
-        self.0.iter().map(member).collect()
+
+        // Sites that share a LAN, such as a house and its garage, must give the same answers.
+        for one in 0..members.len() {
+            for other in 0..members.len() {
+                if is_neighbour(&members[one], &members[other])
+                    || is_neighbour(&members[other], &members[one])
+                {
+                    let id = members[other].id.clone();
+                    members[one].site.insert(id);
+                }
+            }
+        }
+        members
+    }
+
+    fn site_of(&self, id: &NodeId, statuses: &[MemberStatus]) -> BTreeSet<NodeId> {
+        let report = self.entries.get(id).and_then(|entry| entry.report.as_ref());
+        let networks = report.map(|report| report.links.concat()).unwrap_or_default();
+
+        let mut site = BTreeSet::from([id.clone()]);
+        if let Some(member) = statuses.iter().find(|status| status.node == *id) {
+            let others = statuses.iter().filter(|other| member.shares_site(other, &networks));
+            site.extend(others.map(|other| other.node.clone()));
+        }
+        site
     }
 
     /// A member that has never reported, such as a witness, has the address that other members use for it.
-    async fn add_from_membership(&mut self, server: &Server, unknown: &[NodeId]) {
-        let members = timeout(TIMEOUT, server.host.cluster().nodes()).await;
-        let members = members.unwrap_or_default();
-        for id in unknown {
-            let member = members.iter().find(|member| member.node == *id);
-            let addresses = member.into_iter().flat_map(|member| &member.addresses);
-            let address = addresses
-                .filter_map(|address| Some(address.parse::<SocketAddr>().ok()?.ip()))
-                .filter(|address| !address.is_unspecified() && !server.network.is_overlay(*address))
-                .min_by_key(|address| (address.is_loopback(), address.is_ipv6()));
-            let report = Report { node: Vec::from_iter(address), ..Report::default() };
-            self.0.insert(id.clone(), (report, MAX_MISSES));
-        }
+    fn assumed_report(&self, id: &NodeId, statuses: &[MemberStatus]) -> Report {
+        let advertised = statuses.iter().filter(|status| status.node == *id).flat_map(addresses);
+        let usable = advertised
+            .filter(|address| !address.is_unspecified() && !self.server.network.is_overlay(*address));
+        Report::of_address(usable.min_by_key(|address| (address.is_loopback(), address.is_ipv6())))
     }
 }

@@ -1,6 +1,8 @@
 //! The health check and metrics.
 
 use crate::forward::State;
+use crate::location::Location;
+use crate::zone::Record;
 use crate::{NAME, PROBLEM, Server};
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -47,11 +49,11 @@ pub fn problems(server: &Server) -> Vec<Check> {
         warn(format!("cannot answer DNS on {address}: {error}"), next);
     }
     let zone = server.zone();
-    let record = zone.apex.as_ref().and_then(|apex| zone.records.get_key_value(apex));
+    let holder = zone.resolve(&Record::Cluster, &Location::near(zone.own()));
     if server.cluster_name().is_none() {
         let next = "run `stead config set cluster.name NAME`, for example with stead.home.arpa";
         warn("the cluster has no DNS name".into(), next);
-    } else if let Some((name, _)) = record.filter(|(_, record)| record.addresses.is_empty()) {
+    } else if let Some(name) = zone.apex.as_ref().filter(|_| holder.is_none()) {
         let next = "set cluster.listen_address to 0.0.0.0, and restart the nodes";
         warn(format!("{name} has no address that other machines can reach"), next);
     }

@@ -1,42 +1,48 @@
 //! The records of a cluster, as a pure function of its name, its members and its apps.
 
-use crate::members::{Member, Report};
+use crate::location::Location;
+use crate::machine::Addresses;
+use crate::members::Member;
+use crate::report::{CONSOLE, INGRESS, S3};
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use stead_event::NodeId;
+use stead_module::roles::choose;
 
 const S3_LABEL: &str = "s3";
 /// Leaves room for a hyphen and a short node id in a label of 63 bytes.
 const MAX_PREFIX_BYTES: usize = 48;
 
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Purpose {
+/// The service or member that a name leads to.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Record {
     Cluster,
-    Node,
+    Node(NodeId),
     App,
     S3,
 }
 
-pub struct Record {
-    pub purpose: Purpose,
-    /// The id and label of the node that has the addresses.
-    pub node: Option<(NodeId, String)>,
-    /// Empty while no online node provides the service.
-    pub addresses: Vec<IpAddr>,
+impl Record {
+    /// The module that serves the name.
+    pub fn module(&self) -> &'static str {
+        match self {
+            Self::Cluster | Self::Node(_) => CONSOLE,
+            Self::App => INGRESS,
+            Self::S3 => S3,
+        }
+    }
 }
 
-#[derive(Default)]
 pub struct Zone {
     /// The cluster's name.
     pub apex: Option<String>,
     /// By host name. A wildcard starts with `*.`.
     pub records: BTreeMap<String, Record>,
-    /// The host names of the online nodes that run the module.
-    pub name_servers: Vec<String>,
-    /// The addresses at which they answer. The floating address is first.
-    pub servers: Vec<SocketAddr>,
     /// A unique DNS label for each member.
     pub labels: BTreeMap<NodeId, String>,
+    pub members: Vec<Member>,
+    /// The index of this node in `members`.
+    own: usize,
 }
 
 pub enum Lookup<'a> {
@@ -73,74 +79,78 @@ fn labels(members: &[Member]) -> BTreeMap<NodeId, String> {
 }
 
 impl Zone {
-    pub fn build(apex: Option<String>, members: &[Member], app_hosts: Vec<String>) -> Self {
-        let mut zone = Self { labels: labels(members), ..Self::default() };
-        let online = members.iter().filter(|member| member.is_online);
-        for report in online.map(|member| &member.report) {
-            for server in &report.servers {
-                let is_floating = report.floating == Some(server.ip());
-                let position = if is_floating { 0 } else { zone.servers.len() };
-                zone.servers.insert(position, *server);
-            }
-        }
+    /// # Panics
+    /// If `members` lacks `own`.
+    pub fn build(apex: Option<String>, members: Vec<Member>, own: &NodeId, app_hosts: Vec<String>) -> Self {
+        let own = members.iter().position(|member| member.id == *own).expect("this node is always listed");
+        let labels = labels(&members);
+
+        let mut records = BTreeMap::new();
         if let Some(apex) = &apex {
-            zone.add_domain(apex, members);
-        }
-        for host in app_hosts {
-            let record = zone.choose(Purpose::App, members, |_| false);
-            zone.records.insert(host, record);
-        }
-        Self { apex, ..zone }
-    }
-
-    fn add_domain(&mut self, apex: &str, members: &[Member]) {
-        // The SMB server announces its own host name, so the cluster's must have the same address.
-        let has_same_name = |report: &Report| report.smb_name.as_deref() == Some(apex);
-        let record = self.choose(Purpose::Cluster, members, has_same_name);
-        self.records.insert(apex.to_owned(), record);
-        for (prefix, purpose) in [("*", Purpose::App), ("s3", Purpose::S3), ("*.s3", Purpose::S3)] {
-            let record = self.choose(purpose, members, |_| false);
-            if purpose == Purpose::S3 || record.node.is_some() {
-                self.records.insert(format!("{prefix}.{apex}"), record);
+            records.insert(apex.clone(), Record::Cluster);
+            records.insert(format!("{S3_LABEL}.{apex}"), Record::S3);
+            records.insert(format!("*.{S3_LABEL}.{apex}"), Record::S3);
+            if members.iter().any(|member| member.is_online && member.report.listeners.contains_key(INGRESS))
+            {
+                records.insert(format!("*.{apex}"), Record::App);
+            }
+            for (id, label) in &labels {
+                records.insert(format!("{label}.{apex}"), Record::Node(id.clone()));
             }
         }
-        for member in members {
-            let label = self.labels[&member.id].clone();
-            let name = format!("{label}.{apex}");
-            if member.is_online {
-                self.name_servers.push(name.clone());
-            }
-            let record = Record {
-                purpose: Purpose::Node,
-                node: Some((member.id.clone(), label)),
-                addresses: member.report.node.clone(),
-            };
-            self.records.insert(name, record);
-        }
+        records.extend(app_hosts.into_iter().map(|host| (host, Record::App)));
+
+        Self { apex, records, labels, members, own }
     }
 
-    /// Picks the node for a service from the reports alone, so that all nodes pick the same one. The node
-    /// that has run longest wins, which keeps a name in place when another node joins or restarts.
-    fn choose(&self, purpose: Purpose, members: &[Member], is_preferred: impl Fn(&Report) -> bool) -> Record {
-        let addresses = |report: &Report| match purpose {
-            Purpose::App => report.ingress.clone(),
-            Purpose::S3 => report.s3.clone(),
-            Purpose::Cluster | Purpose::Node => report.console.clone(),
+    /// The zone before the first poll.
+    pub fn empty(own: &NodeId) -> Self {
+        let member = Member {
+            id: own.clone(),
+            name: String::new(),
+            is_online: false,
+            site: Default::default(),
+            report: Default::default(),
         };
-        let online = members.iter().filter(|member| member.is_online);
-        let candidates = online.filter(|member| !addresses(&member.report).is_empty());
-        let chosen = candidates.min_by_key(|member| {
-            let (report, addresses) = (&member.report, addresses(&member.report));
-            let is_floating = report.floating.is_some_and(|address| addresses.contains(&address));
-            let is_loopback = addresses.iter().all(IpAddr::is_loopback);
-            let rank = (is_loopback, !is_floating, !is_preferred(report));
-            (rank, report.started_micros, member.id.clone())
-        });
-        Record {
-            purpose,
-            node: chosen.map(|member| (member.id.clone(), self.labels[&member.id].clone())),
-            addresses: chosen.map(|member| addresses(&member.report)).unwrap_or_default(),
+        Self::build(None, vec![member], own, Vec::new())
+    }
+
+    /// This node.
+    pub fn own(&self) -> &Member {
+        &self.members[self.own]
+    }
+
+    /// The member that a record leads to, and its addresses. `None` while no online node provides the service.
+    pub fn resolve(&self, record: &Record, location: &Location<'_>) -> Option<(&Member, Addresses)> {
+        let id = match record {
+            Record::Node(id) => id,
+            _ => choose(location.candidates(&self.members, record.module(), self.apex.as_deref()))?,
+        };
+        let member = self.members.iter().find(|member| member.id == *id)?;
+
+        let answers = match record {
+            Record::Node(_) => &member.report.own,
+            _ => &member.report.listeners.get(record.module())?.answers,
+        };
+        Some((member, location.select(member, answers)))
+    }
+
+    /// The online members that run the module, and that a client can reach.
+    pub fn name_servers(&self, location: &Location<'_>) -> Vec<&Member> {
+        self.members.iter().filter(|member| member.is_online && location.reaches(member)).collect()
+    }
+
+    /// The addresses of the DNS servers for this node's main network. The floating address is first.
+    pub fn servers(&self) -> Vec<SocketAddr> {
+        let mut servers = Vec::new();
+        for member in self.name_servers(&Location::near(self.own())) {
+            for server in &member.report.servers {
+                let is_floating = member.report.floating == Some(server.ip());
+                let position = if is_floating { 0 } else { servers.len() };
+                servers.insert(position, *server);
+            }
         }
+        servers
     }
 
     /// `name` is in lowercase.
@@ -169,47 +179,123 @@ impl Zone {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::machine::{Link, Machine};
+    use crate::report::{Listener, Report};
+    use std::net::IpAddr;
+    use stead_module::roles::Fit;
 
-    fn member(number: u8, name: &str, started_micros: i64) -> Member {
-        let addresses = vec![IpAddr::from([10, 0, 0, number])];
-        Member {
-            id: NodeId(format!("{number:064x}").chars().rev().collect()),
-            name: name.to_owned(),
-            is_online: true,
-            report: Report {
-                started_micros,
-                node: addresses.clone(),
-                console: addresses,
-                ..Report::default()
-            },
-        }
+    const APEX: &str = "nas.test";
+
+    fn id(number: u8) -> NodeId {
+        NodeId(format!("{number:064x}").chars().rev().collect())
+    }
+
+    /// A member whose console listens on all addresses. `site` has the numbers of the members at its site.
+    fn member(number: u8, networks: &[&str], site: &[u8]) -> Member {
+        let links: Vec<Link> = networks.iter().map(|network| vec![network.parse().unwrap()]).collect();
+        let machine = Machine { links, floating: None };
+        let answers = machine.answers(IpAddr::from([0, 0, 0, 0]), None);
+
+        let mut report = Report::default();
+        report.links = machine.links;
+        report.own = answers.clone();
+        report.listeners.insert(CONSOLE.into(), Listener { answers, fit: Fit::Able, held_since: None });
+
+        let site = site.iter().copied().map(id).collect();
+        Member { id: id(number), name: format!("n{number}"), is_online: true, site, report }
+    }
+
+    fn console(member: &mut Member) -> &mut Listener {
+        member.report.listeners.get_mut(CONSOLE).unwrap()
+    }
+
+    /// Two members at home, and one at another site.
+    fn two_sites() -> Vec<Member> {
+        let mut far = member(1, &["192.168.88.2/24"], &[1]);
+        console(&mut far).fit = Fit::LastResort;
+        console(&mut far).held_since = Some(1);
+        vec![far, member(2, &["10.0.0.2/24"], &[2, 3]), member(3, &["10.0.0.3/24", "10.0.1.3/24"], &[2, 3])]
+    }
+
+    /// The address that member `own` gives to a client.
+    fn answer(members: Vec<Member>, own: u8, client: &str, name: &str) -> String {
+        let zone = Zone::build(Some(APEX.into()), members, &id(own), Vec::new());
+        let server = zone.own().report.own[0][0];
+        let location = Location::of_client(&zone.members, zone.own(), client.parse().unwrap(), server);
+        zone.resolve(&zone.records[name], &location).unwrap().1[0].to_string()
     }
 
     #[test]
-    fn the_name_stays_with_the_oldest_online_node_in_any_order() {
-        let mut members = [member(1, "a", 30), member(2, "b", 20), member(3, "c", 10)];
-        members[2].is_online = false;
-        for _ in 0..3 {
-            members.rotate_left(1);
-            let zone = Zone::build(Some("nas.test".into()), &members, Vec::new());
-            assert_eq!(zone.records["nas.test"].addresses, [IpAddr::from([10, 0, 0, 2])]);
-        }
+    fn each_site_and_network_gets_an_address_of_its_own() {
+        assert_eq!(answer(two_sites(), 3, "10.0.0.99", APEX), "10.0.0.2");
+        assert_eq!(answer(two_sites(), 1, "192.168.88.99", APEX), "192.168.88.2");
+        assert_eq!(answer(two_sites(), 2, "10.0.1.99", APEX), "10.0.1.3");
+        assert_eq!(answer(two_sites(), 2, "10.0.1.99", "n3.nas.test"), "10.0.1.3");
+        assert_eq!(answer(two_sites(), 2, "10.0.0.99", "n3.nas.test"), "10.0.0.3");
+        assert_eq!(answer(two_sites(), 3, "10.214.0.2", APEX), "10.0.0.2");
+    }
+
+    #[test]
+    fn a_client_is_at_another_site_only_if_a_route_leads_there() {
+        assert_eq!(answer(two_sites(), 2, "192.168.88.99", APEX), "10.0.0.2");
+
+        let mut members = two_sites();
+        members[1].report.reached.insert(id(1));
+        assert_eq!(answer(members, 2, "192.168.88.99", APEX), "192.168.88.2");
+    }
+
+    #[test]
+    fn the_earliest_claim_of_an_online_node_keeps_the_name() {
+        let holder = |claims: [Option<i64>; 2], is_online| {
+            let mut members = two_sites();
+            console(&mut members[1]).held_since = claims[0];
+            console(&mut members[2]).held_since = claims[1];
+            members[2].is_online = is_online;
+            answer(members, 2, "10.0.0.99", APEX)
+        };
+
+        assert_eq!(holder([None, Some(20)], true), "10.0.0.3");
+        assert_eq!(holder([Some(30), Some(20)], true), "10.0.0.3");
+        assert_eq!(holder([None, Some(20)], false), "10.0.0.2");
+    }
+
+    #[test]
+    fn the_name_leads_to_the_smb_server_where_that_is_reachable() {
+        let members = |is_routed: bool| {
+            let mut members = two_sites();
+            console(&mut members[1]).held_since = Some(5);
+            members[2].report.smb_name = Some(APEX.into());
+            members[0].report.reached.extend(is_routed.then(|| id(3)));
+            members
+        };
+
+        assert_eq!(answer(members(false), 2, "10.0.0.99", APEX), "10.0.0.3");
+        assert_eq!(answer(members(false), 1, "192.168.88.99", APEX), "192.168.88.2");
+        assert_eq!(answer(members(true), 1, "192.168.88.99", APEX), "10.0.0.3");
+    }
+
+    #[test]
+    fn a_site_can_span_routed_networks() {
+        let mut members = vec![member(1, &["10.0.0.1/24"], &[1, 2]), member(2, &["10.0.5.2/24"], &[1, 2])];
+        console(&mut members[0]).held_since = Some(1);
+        assert_eq!(answer(members, 2, "10.0.5.99", APEX), "10.0.0.1");
     }
 
     #[test]
     fn labels_are_valid_and_unique() {
         let names = ["Attic Pi.lan", "pi", "PI", "s3", "--"];
-        let members: Vec<_> = (1..).zip(names).map(|(n, name)| member(n, name, 0)).collect();
-        let (labels, id) = (labels(&members), |index: usize| &members[index].id);
-        assert_eq!(labels[id(0)], "attic-pi");
-        assert_eq!(labels[id(2)], with_id("pi", id(2)));
-        assert_eq!(labels[id(3)], with_id("s3", id(3)));
-        assert_eq!(labels[id(4)], id(4).short());
+        let named = |(number, name): (u8, &str)| Member { name: name.into(), ..member(number, &[], &[]) };
+        let labels = labels(&Vec::from_iter((1..).zip(names).map(named)));
+
+        assert_eq!(labels[&id(1)], "attic-pi");
+        assert_eq!(labels[&id(3)], with_id("pi", &id(3)));
+        assert_eq!(labels[&id(4)], with_id("s3", &id(4)));
+        assert_eq!(labels[&id(5)], id(5).short());
     }
 
     #[test]
     fn a_parent_of_a_record_exists() {
-        let zone = Zone::build(Some("nas.test".into()), &[], vec!["a.b.nas.test".into()]);
+        let zone = Zone::build(Some(APEX.into()), two_sites(), &id(1), vec!["a.b.nas.test".into()]);
         assert!(matches!(zone.lookup("b.nas.test"), Lookup::Found(None)));
         assert!(matches!(zone.lookup("c.nas.test"), Lookup::Missing));
         assert!(matches!(zone.lookup("othernas.test"), Lookup::Outside));

@@ -4,6 +4,7 @@ use crate::config::Global;
 use crate::shares::Share;
 use crate::{Server, process};
 use mdns_sd::{IfKind, ServiceDaemon, ServiceInfo};
+use std::net::IpAddr;
 use std::sync::Arc;
 use stead_module::Host;
 
@@ -15,20 +16,21 @@ fn is_wanted(host: &Host, global: &Global) -> bool {
 }
 
 stead_module::requests! {
-    /// The server's mDNS host name, and whether this node announces it now.
-    SmbHostName -> Option<(String, bool)>;
+    /// The server's mDNS host name if it has one, and the address that Samba listens on while it runs on this node.
+    SmbServer -> (Option<String>, Option<IpAddr>);
 }
 
 fn host_name(global: &Global) -> String {
     format!("{}.local", global.settings.name.to_ascii_lowercase())
 }
 
-/// Lets the `dns` module avoid announcing the same name with another address.
+/// Lets the `dns` module lead the cluster's name to the server, and keep the server's host name free.
 pub fn share_host_name(server: &Arc<Server>) {
-    server.host.handle(server, |server, SmbHostName| async move {
+    server.host.handle(server, |server, SmbServer| async move {
         let global = Global::read(&server).map_err(|failure| failure.message)?;
         let is_serving = server.metrics.serving.get() == 1;
-        Ok(is_wanted(&server.host, &global).then(|| (host_name(&global), is_serving)))
+        let name = is_wanted(&server.host, &global).then(|| host_name(&global));
+        Ok((name, is_serving.then_some(global.listen.ip())))
     });
 }
 
@@ -64,8 +66,25 @@ pub fn announce(host: &Host, global: &Global, shares: &[Share]) -> Option<Announ
     result.inspect_err(|error| tracing::warn!(%error, "cannot announce the SMB server")).ok()
 }
 
+/// The address for a host name that is also the cluster's, and so must lead to the console too.
+fn shared_address(host: &Host, global: &Global) -> IpAddr {
+    let samba = global.listen.ip();
+    let console = host.registry().listener_address("web").map(|console| console.ip());
+
+    // A console that listens on one address is not reachable at the floating one.
+    let console = console.filter(|console| !console.is_unspecified() && !console.is_loopback());
+    let accepts = |address: &IpAddr| {
+        *address == samba || (samba.is_unspecified() && (samba.is_ipv6() || address.is_ipv4()))
+    };
+    console.filter(accepts).unwrap_or_else(|| global.public_address())
+}
+
 fn register(host: &Host, global: &Global, shares: &[Share]) -> mdns_sd::Result<Announcement> {
-    let (name, address) = (&global.settings.name, global.public_address());
+    let name = &global.settings.name;
+    let registry = host.registry();
+    let is_cluster_name = registry.cluster_name() == Some(host_name(global));
+    let address = if is_cluster_name { shared_address(host, global) } else { global.public_address() };
+
     let announcement = Announcement(ServiceDaemon::new()?);
     let daemon = &announcement.0;
     // A link-local IPv6 address would attract clients that cannot be served.
@@ -86,10 +105,8 @@ fn register(host: &Host, global: &Global, shares: &[Share]) -> mdns_sd::Result<A
         services.push(("_adisk", 0, disks));
     }
     let addresses = Vec::from_iter(Some(address).filter(|address| !address.is_unspecified()));
-    // The `dns` module hands the cluster's name over to this node. A probe would take its records for a
-    // conflict.
-    let registry = host.registry();
-    let is_handed_over = registry.is_running("dns") && registry.cluster_name() == Some(host_name(global));
+    // The `dns` module announces the cluster's name too. A probe would take its records for a conflict.
+    let is_handed_over = is_cluster_name && registry.is_running("dns");
     for (service, port, text) in services {
         let (kind, host_name) = (format!("{service}._tcp.local."), format!("{name}.local."));
         let mut info = ServiceInfo::new(&kind, name, &host_name, &addresses[..], port, &text[..])?;

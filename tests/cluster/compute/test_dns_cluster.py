@@ -1,4 +1,7 @@
-"""DNS and mDNS on several nodes: apps, failover, the loss of the quorum, and the SMB server's name."""
+"""DNS and mDNS on several nodes: apps, failover, the loss of the quorum, sites, networks, and the SMB server's name."""
+
+import socket
+from pathlib import Path
 
 import pytest
 from compute import Registry, busybox, compute_cluster, request, up
@@ -10,11 +13,13 @@ from dns_tools import (
     address,
     dig,
     dnsmasq,
+    mdns_cache,
     wait_for_answer,
     wait_for_mdns,
 )
-from lab import NET
+from lab import NET, ip
 from nodes import wait_for
+from smb import Smb, user
 
 FLOATING = f"{NET}.100"
 
@@ -67,11 +72,13 @@ def test_the_name_survives_failover_and_the_loss_of_the_quorum(hosts):
     consoles = [f"{label}.local:7302" for label in ("home", "one", "one.home", "three", "three.home", "two", "two.home")]
     wait_for_mdns({name: [FIRST], "two.local": [address(two)], "_http._tcp.local": sorted([*consoles, "s3.home.local:7300"])})
     one.kill()
-    wait_for_all([two, three], address(two))
-    wait_for_mdns({name: [address(two)]})
+    (successor,) = wait_for(lambda: set(dig(address(two), name).data) - {FIRST})
+    wait_for_all([two, three], successor)
+    wait_for_mdns({name: [successor]})
     assert dig(address(three), f"one.{name}").data == [FIRST]
     one.start("--enable", "dns")
-    wait_for_all(hosts.nodes, address(two))
+    wait_for_all(hosts.nodes, successor)
+    wait_for_mdns({name: [successor]})
 
     two.run("config", "set", "floating-ip.address", FLOATING)
     two.run("module", "enable", "floating-ip")
@@ -101,3 +108,104 @@ def test_the_name_of_the_smb_server_leads_to_that_server(hosts):
     wait_for_answer(FIRST, "stead.local", address(second))
     renamed = f"stead-{first.status()['node'][:12]}.local"
     wait_for_mdns({"stead.local": [address(second)], "_smb._tcp.local": ["stead.local:445"], renamed: [FIRST]})
+
+
+@pytest.fixture
+def router(lab):
+    """Makes the lab's own namespace forward packets."""
+    switch = Path("/proc/sys/net/ipv4/ip_forward")
+    previous = switch.read_text()
+    switch.write_text("1")
+    yield
+    switch.write_text(previous)
+
+
+@pytest.mark.usefixtures("router")
+def test_each_site_and_network_gets_an_address_that_it_can_reach(hosts):
+    name = "home.local"
+    wing = "10.78.0"
+    remote = "192.168.88"
+
+    def at_site(site):
+        hosts.settings = f'[cluster]\nname = "{name}"\n[node]\nsite = "{site}"\n{UPSTREAM}'
+        node = hosts.new()
+        node.host.inside("ip", "route", "add", "default", "via", CLIENT)
+        return node
+
+    # The garage is a site of its own in the same LAN. It alone is also in the wing's network.
+    house, garage, far = at_site("house"), at_site("garage"), at_site("far")
+    ip("link", "add", "wing", "type", "veth", "peer", "name", "eth1", "netns", str(garage.host.holder.pid))
+    ip("address", "add", f"{wing}.254/24", "dev", "wing")
+    ip("link", "set", "wing", "up")
+    garage.host.inside("sh", "-ec", f"ip address add {wing}.2/24 dev eth1; ip link set eth1 up")
+
+    ip("link", "set", "port3", "nomaster")
+    ip("address", "add", f"{remote}.254/24", "dev", "port3")
+    far.host.move(f"{remote}.3")
+    far.host.inside("ip", "route", "replace", "default", "via", f"{remote}.254")
+
+    for label, node in (("house", house), ("garage", garage), ("far", far)):
+        add(hosts, label, node=node)
+    hosts.settle()
+
+    def wait_for_network(client, expected, servers):
+        names = (name, f"s3.{name}")
+        wait_for(lambda: all(dig(server, "-b", client, one).data == [expected] for server in servers for one in names))
+        wait_for_mdns({one: [expected] for one in names}, client)
+
+    wait_for_network(CLIENT, FIRST, [FIRST, address(garage)])
+    wait_for_network(f"{wing}.254", f"{wing}.2", [f"{wing}.2"])
+    wait_for_network(f"{remote}.254", f"{remote}.3", [f"{remote}.3", FIRST])
+    assert dig(f"{wing}.2", f"garage.{name}").data == [f"{wing}.2"]
+    assert dig(FIRST, f"garage.{name}").data == [address(garage)]
+
+    (role,) = (role for role in house.json("cluster", "can-lose")["roles"] if role["name"] == f"name {name}")
+    assert role["holder"] == "house"
+    assert "far: it is at site far, and not at house" in role["limits"]
+
+    house.kill()
+    wait_for_network(CLIENT, address(garage), [address(garage)])
+
+
+@pytest.mark.parametrize(
+    ("name", "modules", "floating"),
+    [("home.local", "smb", ""), ("stead.local", "smb,floating-ip", f'[floating-ip]\naddress = "{FLOATING}"\n')],
+    ids=["another-name", "floating-address"],
+)
+def test_the_name_leads_to_smb_and_the_console_of_nodes_with_one_address(hosts, name, modules, floating):
+    hosts.settings = f'[cluster]\nname = "{name}"\n[smb]\nnode = "n2"\n{floating}{UPSTREAM}'
+    for number in (1, 2, 3):
+        add(hosts, f"n{number}", "--enable", modules, listen=f"{NET}.{number}:7300")
+    hosts.settle()
+
+    first = hosts.nodes[0]
+    first.s3().create_bucket(Bucket="box")
+    first.run("smb", "add", "box")
+    login = user(first, "alice")
+
+    def accepts(host, port):
+        with socket.socket() as client:
+            client.settimeout(0.5)
+            return client.connect_ex((host, port)) == 0
+
+    def holder():
+        """The node that all answers lead to, if it serves both the console and SMB."""
+        answers = {tuple(dig(address(node), name).data) for node in hosts.running()}
+        named = (node for node in hosts.running() if answers == {(address(node),)})
+        return next((node for node in named if accepts(address(node), 7302) and accepts(address(node), 445)), None)
+
+    def check(node):
+        wait_for_mdns({name: [address(node)]})
+        assert Smb(first, login, host=address(node)).status() == "OK"
+
+    check(server := wait_for(holder))
+    assert floating or server is hosts.nodes[1]
+
+    # A client that never asks again must learn of the move from the announcements.
+    with mdns_cache(name) as cached:
+        assert cached() == [address(server)]
+        server.host.cut()
+        server.kill()
+        successor = wait_for(holder)
+        wait_for(lambda: cached() == [address(successor)], 20)
+    check(successor)
