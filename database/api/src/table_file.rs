@@ -4,13 +4,15 @@ mod decode;
 mod json;
 mod layout;
 mod quotes;
+mod short_rows;
 
 use decode::Decoded;
 use json::Objects;
 use layout::Layout;
-use quotes::StrictQuotes;
+use quotes::{Position, StrictQuotes};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use short_rows::ShortRows;
 use std::collections::{BTreeMap, HashSet};
 use std::io::{BufReader, Cursor, Read};
 use std::sync::Arc;
@@ -75,10 +77,10 @@ enum Source {
 pub struct TableFile {
     source: Source,
     row_bytes: Arc<AtomicUsize>,
-    crlf: bool,
     raw: bool,
-    /// The fields of a CSV header up to its last name. Every row must have as many.
+    /// The fields of a CSV header up to its last name.
     named_fields: usize,
+    short_rows: ShortRows,
     /// All fields of a CSV header. An unnamed one at its end becomes a column once a row has a value for it.
     header_fields: usize,
     /// The header's names and the generated ones, in lowercase.
@@ -94,7 +96,7 @@ pub struct TableFile {
     /// A description of the text above a detected header.
     pub title: Option<String>,
     /// The first record of a CSV file without a header.
-    first_row: Option<(u64, Vec<String>)>,
+    first_row: Option<(Position, Vec<String>)>,
 }
 
 /// Whether a spreadsheet would run the text as a formula, after dropping its leading apostrophes. An export adds one
@@ -182,7 +184,6 @@ impl TableFile {
         let is_json = options.format != Format::Csv;
         let mut text = Decoded::new(BufReader::with_capacity(SAMPLE_BYTES, file), options.encoding)?;
         let mut sample = read_sample(&mut text, is_json)?;
-        let crlf = sample.iter().find(|byte| b"\r\n".contains(byte)) == Some(&b'\r');
         let Layout { start, delimiter, is_padded } = match is_json {
             true => Layout { start: 0, delimiter: b',', is_padded: false },
             false => Layout::of(&sample, options.header_line)?,
@@ -194,8 +195,8 @@ impl TableFile {
         sample.retain(|byte| b"\r\n".contains(byte));
         sample.extend(rest);
 
-        // With a line break after the last record too, all line numbers are counted alike.
-        let text = Cursor::new(sample).chain(text).chain(&b"\r\n"[usize::from(!crlf)..]);
+        // The scanner of quotes needs a line break after the last record too.
+        let text = Cursor::new(sample).chain(text).chain(&b"\n"[..]);
         let row_bytes = Arc::<AtomicUsize>::default();
         let text = BufReader::new(Limited(Box::new(text), row_bytes.clone()));
         let source = match is_json {
@@ -212,9 +213,9 @@ impl TableFile {
         let mut file = Self {
             source,
             row_bytes,
-            crlf,
             raw: options.raw,
             named_fields: 0,
+            short_rows: ShortRows::default(),
             header_fields: 0,
             taken: HashSet::new(),
             columns: Vec::new(),
@@ -231,17 +232,19 @@ impl TableFile {
     }
 
     fn read_header(&mut self, has_header: bool) -> Result<(), Error> {
-        let (line, header) = self.next_record()?.ok_or_else(|| Error::invalid("the file is empty"))?;
+        let (start, header) = self.next_record()?.ok_or_else(|| Error::invalid("the file is empty"))?;
+        let line = start.line;
+        self.named_fields = if has_header { used_fields(&header) } else { header.len() };
+        self.short_rows = ShortRows::new(start, self.named_fields);
+
         if !has_header {
             for position in 1..=header.len() {
                 self.column(line, &format!("column_{position}"))?;
             }
-            self.named_fields = header.len();
-            self.first_row = Some((line, header));
+            self.first_row = Some((start, header));
             return Ok(());
         }
 
-        self.named_fields = used_fields(&header);
         // One name followed by several empty fields is a title, so rows must not add columns to it.
         let is_title = self.named_fields <= 1 && header.len() > 2;
         self.header_fields = if is_title { self.named_fields } else { header.len() };
@@ -287,24 +290,22 @@ impl TableFile {
     }
 
     /// Skips records without content, which spreadsheets write for formatted cells.
-    fn next_record(&mut self) -> Result<Option<(u64, Vec<String>)>, Error> {
+    fn next_record(&mut self) -> Result<Option<(Position, Vec<String>)>, Error> {
         let (Source::Csv(reader), mut record) = (&mut self.source, csv::StringRecord::new()) else {
             return Ok(None);
         };
         loop {
             self.row_bytes.store(0, Ordering::Relaxed);
-            let after = reader.position().line();
-            let found = reader.read_record(&mut record).map_err(|error| csv_error(after, &error))?;
-            // The reader stops after the LF that ends a record, but before the LF of a CRLF.
-            let newlines = record.as_slice().matches('\n').count() as u64 + u64::from(!self.crlf);
-            let line = reader.position().line().saturating_sub(newlines).max(after);
+            let result = reader.read_record(&mut record);
+            let start = reader.get_mut().take_start();
+            let found = result.map_err(|error| csv_error(start.line, &error))?;
 
             match record.as_slice() {
                 _ if !found => return Ok(None),
                 "" if record.len() > 1 => {}
                 // A line of spaces is a value only in a file with one column.
                 text if self.columns.len() != 1 && record.len() == 1 && text.trim().is_empty() => {}
-                _ => return Ok(Some((line, record.iter().map(str::to_owned).collect()))),
+                _ => return Ok(Some((start, record.iter().map(str::to_owned).collect()))),
             }
         }
     }
@@ -332,25 +333,26 @@ impl TableFile {
     /// An empty field is NULL.
     fn next_csv_row(&mut self) -> Result<Option<Row<Cell>>, Error> {
         let record = self.first_row.take().map(Ok).or_else(|| self.next_record().transpose());
-        let Some((line, mut fields)) = record.transpose()? else {
-            return Ok(None);
+        let Some((start, mut fields)) = record.transpose()? else {
+            return self.short_rows.end_run().map(|()| None);
         };
 
+        let line = start.line;
         let used = used_fields(&fields);
         while fields.len() == self.header_fields && self.columns.len() < used {
             self.add_csv_column(line, "")?;
         }
         let wanted = self.columns.len();
-        if fields.len() < self.named_fields || used > wanted {
-            let advice =
-                if used > wanted { "; if a title is above the header, pass --header-line" } else { "" };
+        if used > wanted {
+            let advice = "if a title is above the header, pass --header-line";
             return Err(at_line(
                 line,
-                format_args!("expected {wanted} fields, found {}{advice}", fields.len()),
+                format_args!("expected {wanted} fields, found {}; {advice}", fields.len()),
             ));
         }
+        self.short_rows.check(start, fields.len())?;
 
-        fields.truncate(wanted);
+        fields.resize(fields.len().max(self.named_fields).min(wanted), String::new());
         let value = |field: String| match field.strip_prefix('\'') {
             Some(text) if !self.raw && is_formula(text) => Cell::Text(text.to_owned()),
             _ if field.is_empty() => Cell::Null,

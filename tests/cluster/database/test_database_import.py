@@ -91,8 +91,42 @@ def test_whole_prices_may_have_cents_or_not(load):
 
 
 def test_versions_keep_their_zeros(load):
-    assert load.rows("Python version,conversion\n3.9,3.9\n3.10,3.10\n") == [["3.9", 3.9], ["3.10", 3.1]]
-    assert 'column "Python version": stored as text' in load.notes
+    content = "Python version,conversion,runtime\n3.11,3.11,3.9\n3.10,3.10,3.10\n"
+    assert load.rows(content) == [["3.11", 3.11, "3.9"], ["3.10", 3.1, "3.10"]]
+    assert 'column "Python version": stored as text' in load.notes and 'column "runtime": stored as text' in load.notes
+
+
+def test_a_grade_in_an_existing_numeric_column_is_named(load):
+    assert load.rows("grade\n1-\n", columns="grade integer") == [[-1]]
+    assert 'column "grade": read "1-" in line 2 as a negative number' in load.notes
+
+
+@pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
+def test_errors_name_the_line_with_any_line_end(load, end):
+    for rows, message in [("x,y", "column n"), ("x,1,2", "expected 2 fields"), ('"x\ny",z', "column n")]:
+        for header in ("item,n", "item, n"):
+            content = f'{header}\n"a\nb",1\n\n  \nc,2\n{rows}\nd,3'.replace("\n", end)
+            assert f"line 7: {message}" in load.error(content, columns="item text, n integer")
+
+
+def test_only_whole_blocks_of_rows_may_be_short(load):
+    """Excel omits the last columns in each block of 16 rows in which they are empty."""
+
+    def sheet(*runs):
+        return 'item,n,remark\n"a\nb",1,x\n' + "".join(f"{row}\n" * count for row, count in runs)
+
+    content = sheet(("a,1,x", 14), ("b,2", 16), ("c,3,y", 16), ("d", 2))
+    expected = [["b", 2, None]] * 16 + [["c", 3, "y"]] * 16 + [["d", None, None]] * 2
+    assert load.rows(content)[15:] == expected
+    assert load.rows(content, columns="item text, n integer default 7, remark text")[15:] == expected
+
+    for runs, line in [
+        ([("b,2", 14)], 4),
+        ([("a,1,x", 14), ("b,2", 1)], 18),
+        ([("a,1,x", 14), ("b,2", 2), ("c,3,y", 1)], 18),
+        ([("a,1,x", 15), ("b,2", 15)], 19),
+    ]:
+        assert f"line {line}: expected 3 fields, found 2" in load.error(sheet(*runs))
 
 
 def test_a_code_in_an_existing_numeric_column_is_named(load):
@@ -100,7 +134,7 @@ def test_a_code_in_an_existing_numeric_column_is_named(load):
     assert 'column "zip": "01234" in line 2 looks like a code' in load.notes
 
 
-@pytest.mark.parametrize("end", ["\n", "\r\n"])
+@pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
 @pytest.mark.parametrize(
     ("title", "delimiter"),
     [
@@ -117,7 +151,7 @@ def test_a_title_is_skipped(load, title, delimiter, end):
     assert load.rows(content) == [["tea", 3], ["jam", 4]]
     assert load.columns() == "item TEXT, n INTEGER" and 'skipped the title "Stock' in load.notes
 
-    line = content.count("\n")
+    line = content.count(end)
     assert f"line {line}: column n" in load.error(content.replace("4", "x"), columns="item text, n integer")
 
 

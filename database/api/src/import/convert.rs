@@ -3,7 +3,7 @@
 //! The node that has the file removes its notation, which takes a [survey](super::survey) of all rows. The
 //! primary then applies the column's type.
 
-use super::date::{Moment, is_iso};
+use super::date::Moment;
 use super::number::{Mark, Number, Storage, is_missing};
 use super::survey::{CHOOSE_MARK, Notation, Survey};
 use crate::table_file::{Cell, Format};
@@ -48,16 +48,15 @@ impl Notation {
     /// Returns the date or timestamp in ISO 8601.
     fn iso(self, text: &str, of: Type) -> Result<String, String> {
         let problem = |problem: &str| format!("{:?} {problem}", format!("{text:.40}"));
-        let iso = match is_iso(text) {
-            true => text.to_owned(),
-            false => Moment::parse(text)
+        let (moment, iso) = match Type::Timestamp.parse_datetime(text, false) {
+            Some(moment) => (moment, text.to_owned()),
+            None => Moment::parse(text)
                 .ok_or_else(|| problem("is not a date; write it as 2030-01-31 or 2030-01-31 12:00:00"))?
-                .iso(self.order)
+                .resolve(self.order)
                 .map_err(|cause| problem(&cause))?,
         };
 
-        let time = Type::Timestamp.parse_datetime(&iso, false).map(|moment| moment.time());
-        match of == Type::Date && time != Some(jiff::civil::Time::midnight()) {
+        match of == Type::Date && moment.time() != jiff::civil::Time::midnight() {
             true => Err(problem("has a time of day, which a date column would drop")),
             false => Ok(iso),
         }

@@ -106,8 +106,8 @@ impl Moment {
         self.readings[0] != self.readings[1]
     }
 
-    /// The date in ISO 8601, or the reason why it has none.
-    pub fn iso(&self, order: Option<Order>) -> Result<String, String> {
+    /// The value and its text in ISO 8601, or the reason why it has none.
+    pub fn resolve(&self, order: Option<Order>) -> Result<(DateTime, String), String> {
         let reading = match order {
             Some(order) => self.readings[order as usize]
                 .ok_or_else(|| format!("is not a date with the {}", order.name())),
@@ -115,6 +115,8 @@ impl Moment {
                 .filter(|_| !self.needs_order())
                 .ok_or_else(|| format!("is ambiguous; {CHOOSE_ORDER}")),
         };
-        reading.map(|moment| if self.has_time { Type::Timestamp } else { Type::Date }.format_datetime(moment))
+
+        let of = if self.has_time { Type::Timestamp } else { Type::Date };
+        reading.map(|moment| (moment, of.format_datetime(moment)))
     }
 }

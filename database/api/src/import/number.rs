@@ -65,9 +65,11 @@ pub struct Number<'a> {
     pub unit: Option<&'static str>,
     pub is_negative: bool,
     pub has_plus: bool,
+    /// Whether it is only digits and a minus, as the grade `1-` and the open range `65-` are.
+    pub has_doubtful_minus: bool,
 }
 
-fn is_digits(text: &str) -> bool {
+pub fn is_digits(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
@@ -142,6 +144,7 @@ impl<'a> Number<'a> {
             unit,
             is_negative: sign == Some("-"),
             has_plus: sign == Some(""),
+            has_doubtful_minus: text.trim().strip_suffix('-').is_some_and(|rest| is_digits(rest.trim_end())),
         })
     }
 

@@ -22,11 +22,11 @@ const NUMBER_SHARE: u64 = 5;
 /// The labels of a last row that sums up the others.
 const TOTALS: [&str; 6] = ["total", "totals", "grand total", "sum", "summe", "gesamt"];
 
-/// Only the name of its column tells the version `3.10` from a price.
+/// Only the name of their column tells the versions `3.10` and `3.11` from prices.
 const VERSIONS: [&str; 2] = ["version", "release"];
 
 /// The first value of some kind.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Example(Option<(u64, String)>);
 
 impl Example {
@@ -60,6 +60,7 @@ struct Profile {
     identifier: Example,
     trailing_zero: Example,
     plus: Example,
+    doubtful_minus: Example,
     spaces: Example,
     inexact: Example,
     large_integer: Example,
@@ -70,13 +71,13 @@ struct Profile {
     unit: Option<&'static str>,
     other_unit: Example,
     without_unit: Example,
+    /// Excludes the values with a doubtful minus.
     has_negative: bool,
     has_fraction: bool,
     has_float: bool,
     booleans: u64,
     boolean: Example,
-    /// By [`Mark`], because the mark is known only at the end.
-    scales: [Scales; 2],
+    scales: Scales,
     dates: Dates,
 }
 
@@ -114,11 +115,9 @@ impl Profile {
         for mark in [Mark::Point, Mark::Comma] {
             self.evidence[mark as usize].offer(number.evidence() == Some(mark), line, text);
             self.ambiguous[mark as usize].offer(number.ambiguous_separator() == Some(mark), line, text);
-            // A value with a unit is an amount, however it is padded.
-            if let Some(plain) = number.reading(mark).filter(|_| number.unit.is_none()) {
-                self.scales[mark as usize].observe(line, plain, text, limit);
-            }
         }
+        self.scales.observe(line, &number, text, limit);
+        self.doubtful_minus.offer(number.has_doubtful_minus, line, text);
         self.identifier.offer(number.is_identifier(), line, text);
         self.trailing_zero.offer(text.contains('.') && text.trim_end().ends_with('0'), line, text);
         self.plus.offer(number.has_plus && number.unit.is_none(), line, text);
@@ -126,7 +125,7 @@ impl Profile {
         self.unit = self.unit.or(number.unit);
         self.other_unit.offer(number.unit.is_some() && number.unit != self.unit, line, text);
         self.without_unit.offer(number.unit.is_none(), line, text);
-        self.has_negative |= number.is_negative;
+        self.has_negative |= number.is_negative && !number.has_doubtful_minus;
         // An ambiguous number is small, and its fraction depends on the whole column.
         self.observe_number(line, number.plain(None).unwrap_or("0"), text);
         true
@@ -139,6 +138,11 @@ impl Profile {
         self.has_float |= storage == Storage::Float;
         self.inexact.offer(storage == Storage::Inexact, line, text);
         self.large_integer.offer(storage == Storage::LargeInteger, line, text);
+    }
+
+    /// A value such as `1-`, unless a unit or another negative number shows that the column holds amounts.
+    fn possible_grade(&self) -> Option<String> {
+        self.doubtful_minus.describe().filter(|_| !self.has_negative && self.unit.is_none())
     }
 
     fn shows(&self, mark: Mark) -> bool {
@@ -183,11 +187,13 @@ pub struct Survey {
 
 /// Whether a field would leave only complete rows if its quotes were ordinary characters.
 fn swallows_rows(text: &str, delimiter: u8, column: usize, columns: usize) -> bool {
-    if columns < 2 || !text.contains('\n') {
+    if columns < 2 || !text.contains(['\r', '\n']) {
         return false;
     }
+
+    let line_end = if text.contains('\n') { '\n' } else { '\r' };
     let count = |line: &str| line.bytes().filter(|byte| *byte == delimiter).count();
-    let counts: Vec<_> = text.split('\n').map(count).collect();
+    let counts: Vec<_> = text.split(line_end).map(count).collect();
     matches!(&counts[..], [first, middle @ .., last]
         if first + column + 1 == columns && *last == column
             && middle.iter().all(|count| count + 1 == columns))
@@ -288,6 +294,9 @@ impl Survey {
             .or_else(|| because(true, &profile.identifier, "looks like a code"))
             .or_else(|| because(is_version, &profile.trailing_zero, "looks like a version"))
             .or_else(|| because(!is_signed, &profile.plus, "looks like a telephone number"))
+            .or_else(|| {
+                profile.possible_grade().map(|example| format!("{example} may be a grade or a range"))
+            })
             .or_else(|| because(true, &profile.json_string, "is a JSON string"))
             .or_else(|| because(true, &profile.inexact, "cannot be stored exactly"))
             .or_else(|| because(profile.has_float, &profile.large_integer, "does not fit a float"))
@@ -295,7 +304,7 @@ impl Survey {
             .or_else(|| because(true, &profile.other_unit, "has another unit than the values before it"))
             .or_else(|| because(profile.unit == Some("%"), &profile.without_unit, "is not a percentage"))
             .or_else(|| ambiguous.map(|example| format!("{example} is ambiguous; {CHOOSE_MARK}")))
-            .or_else(|| profile.scales[notation.mark.unwrap_or(Mark::Point) as usize].obstacle())
+            .or_else(|| profile.scales.obstacle(notation.mark))
     }
 
     fn has_fraction(&self, column: usize) -> bool {
@@ -361,6 +370,7 @@ impl Survey {
         let (profile, notation, usual) = (&self.profiles[column], self.notation(column), self.usual_mark());
         let mut notes = Vec::from_iter(profile.unit.map(|unit| format!("dropped the unit {unit}")));
         notes.extend(profile.spaces.describe().map(|example| format!("read {example} as one number")));
+        notes.extend(profile.possible_grade().map(|example| format!("read {example} as a negative number")));
         notes.extend(profile.identifier.because("looks like a code, but the table's column holds numbers"));
         if notation.is_forced {
             return notes;

@@ -2,6 +2,8 @@
 //!
 //! It also drops the spaces around a quoted field, and those before any field if the header has them too. A
 //! quote inside an unquoted field, as in `5" nail`, is text.
+//!
+//! The position of each record comes from here too, because that crate does not count a CR as a line end.
 
 use std::collections::VecDeque;
 use std::io::{BufRead, Read};
@@ -19,12 +21,22 @@ enum State {
     Closed,
 }
 
+#[derive(Clone, Copy)]
+pub struct Position {
+    pub line: u64,
+    /// The row in a spreadsheet, which does not count the line breaks in quoted fields.
+    pub row: u64,
+}
+
 struct Scanner {
     delimiter: u8,
     is_padded: bool,
     state: State,
     previous: u8,
-    line: u64,
+    position: Position,
+    in_record: bool,
+    /// The starts of the records that the reader has not yet returned.
+    starts: VecDeque<Position>,
     /// The line on which the last quoted field began.
     opened: u64,
     output: VecDeque<u8>,
@@ -37,14 +49,32 @@ impl Scanner {
     }
 
     fn push(&mut self, byte: u8) -> std::io::Result<()> {
-        self.line += u64::from(byte == b'\r' || byte == b'\n' && self.previous != b'\r');
+        let ends_line = byte == b'\r' || byte == b'\n' && self.previous != b'\r';
+        let ends_record = matches!(byte, b'\r' | b'\n') && !matches!(self.state, State::Quoted);
+        let length = self.output.len();
+        self.scan(byte)?;
+
+        // The reader skips a line of which only the line break is passed on.
+        if !self.in_record && self.output.len() > length + usize::from(ends_record) {
+            self.starts.push_back(self.position);
+            self.in_record = true;
+        }
+        self.in_record &= !ends_record;
+
+        self.position.line += u64::from(ends_line);
+        self.position.row += u64::from(ends_line && ends_record);
         self.previous = byte;
+        Ok(())
+    }
+
+    fn scan(&mut self, byte: u8) -> std::io::Result<()> {
+        let line = self.position.line;
         let ends_field = byte == self.delimiter || byte == b'\r' || byte == b'\n';
         self.state = match (self.state, byte) {
             (State::Quoted, b'"') => State::Quote,
             (State::Quoted, _) | (State::Quote, b'"') => State::Quoted,
             (State::Start(_), b'"') => {
-                self.opened = self.line;
+                self.opened = line;
                 State::Quoted
             }
             (State::Start(spaces), b' ') if !ends_field && spaces < MAX_VALUE_BYTES => {
@@ -57,9 +87,9 @@ impl Scanner {
             _ if ends_field => State::Start(0),
             (State::Unquoted, _) => State::Unquoted,
             (_, b' ') => State::Closed,
-            _ if self.line == self.opened => return Err(self.error("text follows a closing quote")),
+            _ if line == self.opened => return Err(self.error("text follows a closing quote")),
             _ => {
-                let problem = format_args!("a stray quote runs on to the quote in line {}", self.line);
+                let problem = format_args!("a stray quote runs on to the quote in line {line}");
                 return Err(self.error(problem));
             }
         };
@@ -80,11 +110,18 @@ impl<R> StrictQuotes<R> {
             is_padded,
             state: State::Start(0),
             previous: 0,
-            line: 1,
+            position: Position { line: 1, row: 1 },
+            in_record: false,
+            starts: VecDeque::new(),
             opened: 1,
             output: VecDeque::new(),
         };
         Self(input, scanner)
+    }
+
+    /// The start of the record that was last read, or has failed. Call it once for each record.
+    pub fn take_start(&mut self) -> Position {
+        self.1.starts.pop_front().unwrap_or(self.1.position)
     }
 }
 
