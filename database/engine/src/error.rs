@@ -117,6 +117,9 @@ impl std::fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
+/// The message of SQLSTATE 21000 for a scalar subquery. Stored triggers raise it, so it must not change.
+pub(crate) const SEVERAL_ROWS: &str = "more than one row returned by a subquery used as an expression";
+
 /// SQLite reports these conditions with one code, so only the message tells them apart.
 const MESSAGES: [(&str, &str); 16] = [
     ("no such table", "42P01"),
@@ -202,6 +205,7 @@ fn sqlstate(error: ffi::Error, message: &str) -> &'static str {
         (_, ffi::SQLITE_CONSTRAINT_CHECK) => "23514",
         (_, ffi::SQLITE_CONSTRAINT_DATATYPE) | (ErrorCode::TypeMismatch, _) => "42804",
         (ErrorCode::ConstraintViolation, _) if message.starts_with("FOREIGN KEY") => "23503",
+        (ErrorCode::ConstraintViolation, _) if message == SEVERAL_ROWS => "21000",
         (ErrorCode::ConstraintViolation, _) => "23000",
         (ErrorCode::DatabaseBusy, _) => "55P03",
         (ErrorCode::ReadOnly, _) => "25006",

@@ -7,6 +7,7 @@
 
 use crate::backend::Options;
 use crate::engine::{Engine, Outcome, Work};
+use crate::script::tokens;
 use crate::{Context, Error};
 use parking_lot::Mutex;
 use rusqlite::hooks::Action;
@@ -78,6 +79,8 @@ pub struct Uncommitted {
     ids: Ids,
     /// Those of the tables that the open transaction has dropped or restarted. They count again if it fails.
     restarted: Ids,
+    /// The savepoints after the last such change. A rollback to any other savepoint undoes it.
+    later_savepoints: Vec<String>,
     /// The open transaction may have returned to a savepoint.
     is_undone: bool,
 }
@@ -91,27 +94,57 @@ pub fn observe(connection: &mut Connection, inserted: Arc<Mutex<Ids>>) -> rusqli
     }))
 }
 
-/// Call this for each `ROLLBACK`, because SQLite does not report one that ends at a savepoint.
-pub fn note_rollback(db: &Context<'_>) {
-    if let Some(primary) = &db.view.lock().primary {
+/// The ids of the database, if the connection's transaction has written.
+fn own_ids(db: &Context<'_>) -> Result<Option<Arc<Mutex<Uncommitted>>>, Error> {
+    let serials = db.view.lock().primary.as_ref().map(|primary| primary.serials.clone());
+    let is_writer = db.transaction_state(Some(rusqlite::MAIN_DB))? == TransactionState::Write;
+    Ok(serials.filter(|_| is_writer))
+}
+
+/// Call this after `SAVEPOINT`, `RELEASE` and `ROLLBACK`, because SQLite reports nothing about savepoints.
+pub fn note_savepoint(db: &Context<'_>, keyword: &str, sql: &str) -> Result<(), Error> {
+    if keyword == "ROLLBACK"
+        && let Some(primary) = &db.view.lock().primary
+    {
         primary.serials.lock().is_undone = true;
     }
+
+    let Some(serials) = own_ids(db)? else {
+        return Ok(());
+    };
+    let Uncommitted { ids, restarted, later_savepoints, .. } = &mut *serials.lock();
+    if restarted.0.is_empty() {
+        return Ok(());
+    }
+
+    let name = tokens(sql).map(|token| &sql[token]).filter(|word| *word != ";").last();
+    let name = name.unwrap_or_default().trim_matches(['"', '\'', '`', '[', ']']).to_ascii_lowercase();
+    let index = later_savepoints.iter().rposition(|known| *known == name);
+    match (keyword, index) {
+        ("SAVEPOINT", _) => later_savepoints.push(name),
+        ("RELEASE", _) => later_savepoints.truncate(index.unwrap_or(0)),
+        (_, Some(index)) => later_savepoints.truncate(index + 1),
+        (_, None) => {
+            later_savepoints.clear();
+            restarted.drain(|table, inserts| ids.add(table, inserts));
+        }
+    }
+    Ok(())
 }
 
 /// Call this after `DROP` and `TRUNCATE`, which delete the counter of a table that starts again.
 pub fn note_removal(db: &Context<'_>) -> Result<(), Error> {
-    let serials = db.view.lock().primary.as_ref().map(|primary| primary.serials.clone());
-    let is_writer = db.transaction_state(Some(rusqlite::MAIN_DB))? == TransactionState::Write;
-    let Some(serials) = serials.filter(|_| is_writer) else {
+    let Some(serials) = own_ids(db)? else {
         return Ok(());
     };
 
-    let Uncommitted { ids, restarted, .. } = &mut *serials.lock();
+    let Uncommitted { ids, restarted, later_savepoints, .. } = &mut *serials.lock();
     for (table, inserts) in &mut ids.0 {
         if stored_counter(db, table)?.is_none()
             && let Some(inserts) = inserts.take()
         {
             restarted.add(table, inserts);
+            later_savepoints.clear();
         }
     }
     Ok(())
@@ -191,7 +224,7 @@ impl Engine {
     /// Runs a request that raises the counters, if a rollback may have reset them. The caller has the write lock.
     fn restore_ids(&mut self, options: Options, serials: &Arc<Mutex<Uncommitted>>) -> Option<Outcome> {
         {
-            let Uncommitted { ids, restarted, is_undone } = &mut *serials.lock();
+            let Uncommitted { ids, restarted, is_undone, .. } = &mut *serials.lock();
             let is_undone = std::mem::take(is_undone);
             let has_written = self.has_written();
             if !has_written {

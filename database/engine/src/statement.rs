@@ -282,8 +282,8 @@ fn step(
     if keyword == "SELECT" {
         let sql = translation.sql.as_deref().unwrap_or(sql);
         translation.inline.observe(db, sql);
-    } else if keyword == "ROLLBACK" {
-        crate::serials::note_rollback(db);
+    } else if matches!(keyword, "SAVEPOINT" | "RELEASE" | "ROLLBACK") {
+        crate::serials::note_savepoint(db, keyword, sql)?;
     } else if keyword == "REINDEX" {
         db.translator.borrow().rescan();
     } else if !reusable {

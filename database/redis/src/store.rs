@@ -159,7 +159,7 @@ impl<'a> Store<'a> {
 
     /// Runs a statement, and returns the number of changed rows.
     pub fn execute(&self, sql: &str, parameters: impl Params) -> Result<i64> {
-        Ok(self.db.prepare_cached(sql)?.execute(parameters)? as i64)
+        Ok(self.db.prepare_internal(sql)?.execute(parameters)? as i64)
     }
 
     /// Visits a query's rows until `visit` returns false.
@@ -179,7 +179,7 @@ impl<'a> Store<'a> {
         mut visit: impl FnMut(&Row) -> Result<bool>,
     ) -> Result<()> {
         if self.has_tables {
-            let mut statement = self.db.prepare_cached(sql)?;
+            let mut statement = self.db.prepare_internal(sql)?;
             let mut rows = statement.query(parameters)?;
             while let Some(row) = rows.next()?
                 && visit(row)?

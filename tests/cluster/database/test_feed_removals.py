@@ -1,5 +1,7 @@
 """Change feeds and search indexes notice every removed row, or end with an error."""
 
+import itertools
+import json
 import random
 import sqlite3
 import time
@@ -8,6 +10,7 @@ from datetime import UTC, datetime
 import databases
 import psycopg
 import pytest
+from resp import connect
 from test_backup import restored
 from test_postgres import address
 from test_rest import Client, create, events, node  # noqa: F401
@@ -66,6 +69,39 @@ def test_every_interface_reports_replaced_rows(node):  # noqa: F811
         with connection.cursor().copy("copy t (id, code) from stdin") as copy:
             copy.write_row((6, "y"))
     assert [key for operation, key in changes(api) if operation == "delete"] == [1, 2, 3, 4, 5]
+
+
+def test_models_and_redis_report_the_rows_that_their_triggers_replace(cluster, tmp_path):
+    server = cluster.found("--enable", "rest", "--enable", "redis")
+    api = followed(server, "create table t (id integer primary key autoincrement, email text unique)")
+    api.sql("insert into t (email) values ('a')")
+    redis = connect(server, database=api.database)
+    keys = map(str, itertools.count())
+
+    def run(op, **fields):
+        (tmp_path / "operations.json").write_text(json.dumps([{"op": op, **fields}]))
+        server.run("transaction", api.database, tmp_path / "operations.json")
+
+    writes = [
+        ("insert on stead_docs_c", lambda: run("doc.put", collection="c", documents=[{}])),
+        ("update on stead_docs_c", lambda: run("doc.patch", collection="c", id="x", patch={"a": 1})),
+        ("insert on stead_points", lambda: run("series.write", lines="m v=1")),
+        ("insert on stead_nodes", lambda: run("graph.node", id=next(keys))),
+        ("insert on stead_redis_keys", lambda: redis("SET", next(keys), 1)),
+    ]
+    run("doc.put", collection="c", documents=[{"_id": "x"}])
+    for number, (event, write) in enumerate(writes, 1):
+        # The first write creates the model's tables.
+        write()
+        api.sql(f"create trigger copy after {event} begin replace into t (email) values ('a'); end")
+        write()
+        assert changes(api)[-2:] == [("delete", number), ("insert", number + 1)], event
+        api.sql("drop trigger copy")
+
+    api.sql("""create table log (line); create trigger copy after insert on stead_redis_keys
+        begin replace into t (email) values ('a'); end;""" + AUDIT)  # fmt: skip
+    assert "trigger audit" in redis.error("SET", "n", 1)
+    assert redis("EXISTS", "n") == 0
 
 
 def test_triggers_of_the_user_behave_as_in_sqlite(node):  # noqa: F811

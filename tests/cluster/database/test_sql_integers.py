@@ -228,6 +228,10 @@ def test_explicit_and_restarted_ids_after_a_rollback(pair):
         ["begin", "insert into t values (2147483647)", "rollback"],
         ["begin", insert, insert, restart, "savepoint s", "rollback to s", insert, "commit"],
         ["begin", insert, insert, restart, "rollback"],
+        ["begin", "savepoint s", insert, restart, "rollback to s", insert, "commit"],
+        ["begin", insert, "savepoint s", insert, restart, "savepoint t", 'rollback to savepoint "s"', "commit"],
+        ["begin", "savepoint s", insert, restart, "savepoint s", "release s", "rollback to s", "commit"],
+        ["begin", "savepoint s", insert, restart, "savepoint S", "rollback to s", "rollback to s", "commit"],
     ):  # fmt: skip
         for sql in [*steps, insert]:
             assert agree(pair, sql)

@@ -307,6 +307,66 @@ def test_a_trigger_checks_the_results_of_a_query_for_overflow(api):
     assert api("insert into n values (3); select * from squares") == [[9]]
 
 
+@pytest.mark.parametrize(
+    "action",
+    [
+        "when new.a * 2 > 0 begin select 1",
+        "when (select max(a) * 2 from n) > 0 begin select 1",
+        "begin delete from log where new.a + new.a between 1 and a",
+        "begin insert into log select 1 from n group by a having max(a) * 2 > 0",
+        "begin insert into log values (case new.a * 2 when 0 then 0 else 1 end)",
+    ],
+)
+def test_a_condition_in_a_trigger_detects_overflow(api, action):
+    api("create table n (a bigint); create table log (a bigint); insert into log values (0)")
+    api(f"create trigger checks after insert on n {action}; end")
+    assert api.error("insert into n values (?)", 2**62) == "22003"
+    assert api("insert into n values (3); select * from n") == [[3]]
+
+
+def test_a_table_that_is_rebuilt_keeps_one_check_for_overflow(api):
+    api("create table n (a bigint, b bigint as (iif(typeof(a) = 'integer', a, 0) * 2))")
+    [[definition]] = api("select sql from sqlite_schema where name = 'n'")
+    api(f"drop table n; {definition}")
+    assert api("select sql from sqlite_schema where name = 'n'")[0][0].count("abs") == 1
+    assert api.error("insert into n values (?)", 2**62) == "22003"
+
+
+@pytest.mark.parametrize(
+    "on_port, action",
+    [
+        (True, "when (select p from t where k = new.k) > 0 begin update log set p = 20"),
+        (True, "begin delete from log; insert into log (p) values ((select p from t where k = new.k))"),
+        (False, "begin update log set p = (select p from t where k = new.k)"),
+        (False, "begin update log set (k, p) = (select k, p from t where k = new.k)"),
+        (False, "begin insert into log (id) values (1) on conflict do update set p = (select p from t where k = new.k)"),
+    ],
+)
+def test_a_subquery_in_a_trigger_has_at_most_one_row(node, api, tmp_path, on_port, action):
+    api(f"""{SCHEMA}; create table inbox (k text);
+        create table log (id integer primary key, k text, p integer); insert into log values (1, 'x', 0)""")
+    with connect(address(node, api.name)) as port:
+        (port.execute if on_port else api)(f"create trigger copy after insert on inbox {action}; end")
+
+    assert api.error("insert into inbox values ('a')") == "21000"
+    assert api("insert into inbox values ('none'), ('b'); select p from log") == [[20]]
+
+    node.run("db", "export", api.name, tmp_path / "copy.sqlite")
+    with contextlib.closing(sqlite3.connect(tmp_path / "copy.sqlite")) as other:
+        other.execute("insert into inbox values ('b')")
+        with pytest.raises(sqlite3.IntegrityError, match="more than one row"):
+            other.execute("insert into inbox values ('a')")
+
+
+def test_other_subqueries_in_a_trigger_follow_sqlite(api):
+    api(f"""{SCHEMA}; create table inbox (k text); create table log (p integer);
+        create trigger copy after insert on inbox begin
+            update log set p = 0;
+            insert into log values ((select p from t where k = new.k order by p));
+        end""")
+    assert api("insert into inbox values ('a'); select p from log") == [[10]]
+
+
 def test_text_in_a_sum_must_be_a_number(api):
     api("create table amounts (x text); insert into amounts values ('900'), (' 1.5'), (null)")
     assert api("select sum(x), max(abs(x)) from amounts") == [[901.5, 900]]

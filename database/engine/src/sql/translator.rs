@@ -106,6 +106,7 @@ impl Translator {
         connection: &Connection,
         registry: &stead_module::Registry,
     ) -> Result<Arc<Survey>, Error> {
+        self.validate(connection)?;
         if let Some(survey) = &self.survey {
             return Ok(survey.clone());
         }

@@ -86,7 +86,7 @@ impl Selection {
     fn change(&self, db: &Store<'_>, verb: &str, assignment: &str) -> Result<usize, Error> {
         let Some(table) = &self.table else { return Ok(0) };
         let sql = format!("{verb} {table} {assignment} WHERE {}", self.condition);
-        Ok(db.prepare_cached(&sql)?.execute(params_from_iter(&self.parameters))?)
+        Ok(db.prepare_internal(&sql)?.execute(params_from_iter(&self.parameters))?)
     }
 
     fn select(&self, db: &Store<'_>, verb: &str, order: &str) -> Result<Vec<Vec<Value>>, Error> {
@@ -138,7 +138,7 @@ pub struct DocPut {
 
 impl DocPut {
     pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
-        let mut insert = db.prepare_cached(&format!(
+        let mut insert = db.prepare_internal(&format!(
             "INSERT INTO {}(id, doc) VALUES (coalesce(?1, lower(hex(randomblob(12)))), ?2)
              ON CONFLICT (id) DO UPDATE SET doc = excluded.doc RETURNING id",
             create(db, &self.collection)?

@@ -72,7 +72,7 @@ impl GraphNode {
         let sql = "INSERT INTO stead_nodes(id, label, properties) VALUES (?1, coalesce(?2, ''), coalesce(?3, '{}'))
                    ON CONFLICT (id) DO UPDATE SET label = coalesce(?2, label), properties = coalesce(?3, properties)";
         let written =
-            db.prepare_cached(sql)?.execute((&self.id, &self.label, properties_text(&self.properties)?))?;
+            db.prepare_internal(sql)?.execute((&self.id, &self.label, properties_text(&self.properties)?))?;
         Ok(json!({ "written": written }))
     }
 }
@@ -99,7 +99,7 @@ impl GraphEdge {
         let sql = "INSERT INTO stead_edges(source, label, target, properties) VALUES (?1, ?2, ?3, coalesce(?4, '{}'))
                    ON CONFLICT (source, label, target) DO UPDATE SET properties = coalesce(?4, properties)";
         let values = (&self.source, &self.label, &self.target, properties_text(&self.properties)?);
-        Ok(json!({ "written": db.prepare_cached(sql)?.execute(values)? }))
+        Ok(json!({ "written": db.prepare_internal(sql)?.execute(values)? }))
     }
 }
 
@@ -140,11 +140,13 @@ impl GraphDelete {
                 return Err(Error::invalid("to delete an edge, give both its label and its target"));
             }
             _ if !exists(db, "stead_nodes")? => 0,
-            (None, None) => db.execute("DELETE FROM stead_nodes WHERE id = ?1", [&self.id])?,
-            (label, target) => db.execute(
-                "DELETE FROM stead_edges WHERE source = ?1 AND label = ?2 AND target = ?3",
-                (&self.id, label, target),
-            )?,
+            (None, None) => {
+                db.prepare_internal("DELETE FROM stead_nodes WHERE id = ?1")?.execute([&self.id])?
+            }
+            (label, target) => {
+                let sql = "DELETE FROM stead_edges WHERE source = ?1 AND label = ?2 AND target = ?3";
+                db.prepare_internal(sql)?.execute((&self.id, label, target))?
+            }
         };
         Ok(json!({ "deleted": deleted }))
     }

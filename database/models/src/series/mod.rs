@@ -181,8 +181,7 @@ impl Batch {
         let mut find = db.prepare_cached(
             "SELECT id FROM stead_series WHERE measurement = ?1 AND field = ?2 AND tags = ?3",
         )?;
-        let mut create =
-            db.prepare_cached("INSERT INTO stead_series(measurement, field, tags) VALUES (?1, ?2, ?3)")?;
+        let create = "INSERT INTO stead_series(measurement, field, tags) VALUES (?1, ?2, ?3)";
         let mut rows = Vec::with_capacity(self.points);
 
         for series in &self.series {
@@ -193,7 +192,7 @@ impl Batch {
             let id = match known {
                 Some(id) => id,
                 None if refused.len() == series.times().count() => continue,
-                None => create.insert(key)?,
+                None => db.prepare_internal(create)?.insert(key)?,
             };
 
             let points = series.points.iter().filter(|(time, _)| is_admitted(time));
@@ -208,7 +207,7 @@ impl Batch {
         let (full, rest) = rows.split_at(rows.len() - rows.len() % INSERT_ROWS);
         for (rows, size) in [(full, INSERT_ROWS), (rest, 1)] {
             let values = vec!["(?, ?, ?)"; size].join(", ");
-            let mut insert = db.prepare_cached(&format!(
+            let mut insert = db.prepare_internal(&format!(
                 "INSERT OR REPLACE INTO stead_points(series, time, value) VALUES {values}"
             ))?;
             for chunk in rows.chunks(size) {
@@ -227,12 +226,12 @@ impl Batch {
 
 fn insert_nan(db: &Context<'_>, series: i64, (time, is_stale): (i64, bool)) -> Result<(), Error> {
     db.check()?;
-    db.prepare_cached("INSERT OR REPLACE INTO stead_nans VALUES (?1, ?2, ?3)")?
+    db.prepare_internal("INSERT OR REPLACE INTO stead_nans VALUES (?1, ?2, ?3)")?
         .execute((series, time, is_stale))?;
 
     // A point at the same time would hide the NaN. A staleness marker is no value, and replaces none.
     if !is_stale {
-        db.prepare_cached("DELETE FROM stead_points WHERE series = ?1 AND time = ?2")?
+        db.prepare_internal("DELETE FROM stead_points WHERE series = ?1 AND time = ?2")?
             .execute((series, time))?;
     }
     Ok(())

@@ -89,7 +89,7 @@ fn expire(
             roll_up(db, series, until, width)?;
         }
         let sql = format!("DELETE FROM {table} WHERE series = ?1 AND time <= ?2");
-        deleted += db.prepare_cached(&sql)?.execute((series, until))?;
+        deleted += db.prepare_internal(&sql)?.execute((series, until))?;
     }
     let sql = "SELECT 1 FROM stead_nans WHERE series = ?1";
     if has_nans && db.prepare_cached(sql)?.exists([series])? {
@@ -98,7 +98,7 @@ fn expire(
     let sql =
         "DELETE FROM stead_series WHERE id = ?1 AND NOT EXISTS (SELECT 1 FROM stead_points WHERE series = ?1)
                AND NOT EXISTS (SELECT 1 FROM stead_rollups WHERE series = ?1)";
-    db.prepare_cached(sql)?.execute([series])?;
+    db.prepare_internal(sql)?.execute([series])?;
     Ok(deleted)
 }
 
@@ -120,7 +120,7 @@ fn roll_up(db: &Store<'_>, series: i64, until: i64, width: i64) -> Result<(), Er
             summary = stored;
         }
         let Summary { count, sum, min, max, last_time, last, .. } = summary;
-        db.prepare_cached("INSERT OR REPLACE INTO stead_rollups VALUES (?, ?, ?, ?, ?, ?, ?, ?)")?
+        db.prepare_internal("INSERT OR REPLACE INTO stead_rollups VALUES (?, ?, ?, ?, ?, ?, ?, ?)")?
             .execute((series, start, count, sum, min, max, last_time, last))?;
     }
     Ok(())

@@ -70,6 +70,7 @@ impl Analyzer<'_> {
     }
 
     pub fn side(&mut self, expr: &Expr<'_>) -> Result<Side> {
+        let overflows = self.overflows;
         let values = match expr {
             Expr::Parenthesized(row) if row.len() > 1 => self.expressions(row)?,
             Expr::Subquery(select) => match self.select(select, false)? {
@@ -80,7 +81,7 @@ impl Analyzer<'_> {
             },
             _ => vec![self.expression(expr)?],
         };
-        Ok(Side { values, query: None })
+        Ok(Side { values: self.compared_without_overflow(values, overflows), query: None })
     }
 
     pub fn print_side(&mut self, side: Side) -> String {
@@ -153,7 +154,7 @@ impl Analyzer<'_> {
         // Only a JSON string can equal such a literal, so SQLite's `->>` is right, and can use an index.
         let is_plain_string = |value: &Typed| match &value.constant {
             Some(Value::Text(text)) => serde_json::from_str::<serde::de::IgnoredAny>(text).is_err(),
-            _ => value.json.is_some() && !value.is_postgres_member() || value.is_null(),
+            _ => value.json.is_some() && !value.is_postgres_member || value.is_null(),
         };
         let is_equality = comparison == Comparison::Equality;
         let members = values.iter().filter(|value| value.json.is_some()).count();

@@ -101,6 +101,7 @@ impl Analyzer<'_> {
                     .into_iter()
                     .try_for_each(|row| self.add_source(row, fields_of(&table), true))?;
                 self.item_texts.clear();
+                self.in_trigger = true;
                 let mut text = self.filter("WHEN ", when_clause.as_ref())? + " BEGIN ";
                 for command in *commands {
                     text += &(self.trigger_command(command)? + "; ");

@@ -236,7 +236,11 @@ impl Analyzer<'_> {
             }
             false => self.sqlite_scalar(&query),
         };
-        Typed { kind: field.value.visible_kind(), ..field.value.derived(sql) }
+        Typed {
+            kind: field.value.visible_kind(),
+            may_overflow: field.value.may_overflow,
+            ..field.value.derived(sql)
+        }
     }
 
     fn member(&mut self, value: &Expr<'_>, not: bool, query: Query) -> Result<Typed> {

@@ -23,16 +23,6 @@ fn source(document: &Typed) -> String {
     }
 }
 
-impl Typed {
-    /// Whether it is the result of a `->>` that SQLite's own operator cannot replace.
-    pub fn is_postgres_member(&self) -> bool {
-        let is_own =
-            |member: &String| member.starts_with("stead_member(") || member.starts_with("stead_json_source(");
-        // With a matching index, a lookup in `json` keeps that operator too.
-        self.json.as_ref().is_some_and(is_own) && self.sql.trim_end_matches(')').ends_with("->> '$'")
-    }
-}
-
 impl Analyzer<'_> {
     pub fn json_member(&mut self, document: Typed, unquoted: bool, key: &Typed) -> Result<Typed> {
         self.infer(key, Kind::Text);
@@ -63,15 +53,21 @@ impl Analyzer<'_> {
             return Ok(Typed::new(member, kind, document.declared));
         }
 
-        let sql = match is_native || matches_index && document.is_column {
-            true => format!("{} ->> {}", document.sql, key.sql),
-            false => format!("{member} ->> '$'"),
+        // With a matching index, a lookup in `json` keeps SQLite's operator too.
+        let is_postgres_member = !(is_native || matches_index && document.is_column);
+        let sql = match is_postgres_member {
+            true => format!("{member} ->> '$'"),
+            false => format!("{} ->> {}", document.sql, key.sql),
         };
         let member = match is_native || kind == Kind::Jsonb {
             true => member,
             false => format!("stead_json_source({member})"),
         };
-        Ok(Typed { json: is_postgres.then_some(member), ..Typed::new(sql, Kind::Any, false) })
+        Ok(Typed {
+            json: is_postgres.then_some(member),
+            is_postgres_member,
+            ..Typed::new(sql, Kind::Any, false)
+        })
     }
 
     /// Whether a lookup must keep SQLite's operator, to use an index from another dialect or an earlier release.

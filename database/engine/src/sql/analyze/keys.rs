@@ -144,7 +144,7 @@ impl Analyzer<'_> {
             value.sql
         } else if needs_key {
             self.apply("stead_key", &value).sql
-        } else if value.is_postgres_member() {
+        } else if value.is_postgres_member {
             self.json_text(value).sql
         } else {
             value.sql

@@ -65,6 +65,8 @@ pub struct Typed {
     /// For `->>`, the matching `->`. PostgreSQL's result is always text, and SQLite's has the JSON value's
     /// type.
     pub json: Option<String>,
+    /// Whether it is the result of a `->>` that SQLite's own operator cannot replace.
+    pub is_postgres_member: bool,
 }
 
 impl Typed {

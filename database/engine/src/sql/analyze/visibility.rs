@@ -3,6 +3,7 @@
 use super::select::Query;
 use super::write::find;
 use super::{Analyzer, Place, Result, lowercase, show, unsupported};
+use crate::error::SEVERAL_ROWS;
 use crate::sql::changed_rows::CHANGED_TWICE;
 use crate::sql::lexer::Tokens;
 use crate::sql::{Table, literal};
@@ -81,8 +82,12 @@ impl Analyzer<'_> {
         self.needs_snapshot() && self.place == Place::Statement
     }
 
-    /// The text of a scalar subquery in SQLite's dialect. An update must not take the first of several rows.
+    /// The text of a scalar subquery in SQLite's dialect, or in a definition. An update must not take the first of several rows.
     pub fn sqlite_scalar(&mut self, query: &Query) -> String {
+        if let Some(checked) = self.single_row_in_trigger(query) {
+            return format!("({checked})");
+        }
+
         let sql = &query.sql;
         let is_in_view = self.schema.is_some();
         if !self.is_update || !self.can_guard() || query.is_single || is_in_view {
@@ -93,6 +98,27 @@ impl Analyzer<'_> {
         let name = self.new_name();
         let counted = format!("SELECT c0, stead_single(1) AS found FROM {name}");
         self.edit(format!("(WITH {name}(c0) AS ({sql}) SELECT c0 FROM ({counted}) WHERE found)"))
+    }
+
+    /// In a trigger, the text of a subquery that must fail if it has several rows. It needs none of Stead's
+    /// functions, so that other programs can run the trigger.
+    pub fn single_row_in_trigger(&mut self, query: &Query) -> Option<String> {
+        let is_strict = self.in_trigger && (self.postgres || self.is_update) && self.schema.is_none();
+        if !is_strict || query.is_single || query.fields.iter().any(|field| field.opaque) {
+            return None;
+        }
+
+        let name = self.new_name();
+        let columns: Vec<_> = (0..query.fields.len()).map(|index| format!("c{index}")).collect();
+        let columns = columns.join(", ");
+        let counted = format!("SELECT {columns}, count(*) AS found FROM {name}");
+        let check = format!("iif(found > 1, raise(ABORT, {}), found)", literal(SEVERAL_ROWS));
+
+        // The limit prevents a second check if the trigger is created again from its stored text.
+        let rows = &query.sql;
+        Some(self.edit(format!(
+            "WITH {name}({columns}) AS ({rows}) SELECT {columns} FROM ({counted}) WHERE {check} LIMIT 1"
+        )))
     }
 
     /// Makes a trigger fail if the rows of an upsert repeat a key. A trigger cannot return the rows that it

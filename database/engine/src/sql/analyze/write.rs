@@ -212,13 +212,17 @@ impl Analyzer<'_> {
             for value in &mut side.values {
                 value.sql = self.edit(format!("stead_single({})", value.sql));
             }
+        } else if let Some(query) = &mut side.query
+            && let Some(checked) = self.single_row_in_trigger(query)
+        {
+            query.sql = checked;
         }
         Ok(format!("({}) = {}", names(&set.col_names), self.print_side(side)))
     }
 
     pub fn trigger_command(&mut self, command: &TriggerCmd<'_>) -> Result<String> {
         let scopes = self.scopes.len();
-        self.in_trigger = true;
+        self.is_update = matches!(command, TriggerCmd::Update { .. });
         self.reads.clear();
         let mut sql = match command {
             TriggerCmd::Select(select) => self.select(select, false)?.sql,

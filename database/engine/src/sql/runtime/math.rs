@@ -3,6 +3,7 @@
 use super::decimal::{Decimal, Rounding};
 use super::interval::Interval;
 use super::{arguments, division_by_zero, failure, kind, out_of_range, refusal};
+use crate::error::SEVERAL_ROWS;
 use crate::sql::ranges::Width;
 use crate::sql::types::Kind;
 use crate::{Error, Type, Value};
@@ -250,9 +251,8 @@ impl Aggregate<Option<Value>, Value> for Single {
     }
 
     fn step(&self, call: &mut Context<'_>, value: &mut Option<Value>) -> rusqlite::Result<()> {
-        let message = "more than one row returned by a subquery used as an expression";
         let previous = value.replace(call.get_raw(0).into());
-        previous.map_or(Ok(()), |_| Err(failure(Error::new("21000", message))))
+        previous.map_or(Ok(()), |_| Err(failure(Error::new("21000", SEVERAL_ROWS))))
     }
 
     fn finalize(&self, _: &mut Context<'_>, value: Option<Option<Value>>) -> rusqlite::Result<Value> {

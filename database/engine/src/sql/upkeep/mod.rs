@@ -7,9 +7,14 @@ mod replace;
 use super::Translation;
 use crate::script::tokens;
 use crate::{Context, Error, keyword};
+use parking_lot::Mutex;
 use replace::Replacement;
-use rusqlite::Connection;
+use rusqlite::{CachedStatement, Connection};
+use std::collections::HashMap;
 use stead_module::Registry;
+
+/// Document filters generate any number of distinct statements.
+const MAX_INTERNAL_PLANS: usize = 256;
 
 /// A declaration of code that runs before each SQL statement that can insert or update rows of a table.
 #[derive(Clone, Copy, Debug)]
@@ -40,6 +45,8 @@ pub struct Survey {
     triggers: Vec<Trigger>,
     /// Whether a constraint or a user's trigger has a `REPLACE` clause.
     replaces: bool,
+    /// The plans of Stead's own statements, which have no translation to hold them.
+    internal_plans: Mutex<HashMap<String, Replacement>>,
 }
 
 fn is_internal(trigger: &str) -> bool {
@@ -61,7 +68,8 @@ impl Survey {
              WHERE type = 'trigger' OR type = 'table' AND sql LIKE '%conflict%replace%'",
         )?;
         let mut rows = select.query([])?;
-        let mut survey = Self { guards, triggers: Vec::new(), replaces: false };
+        let mut survey =
+            Self { guards, triggers: Vec::new(), replaces: false, internal_plans: Mutex::default() };
 
         while let Some(row) = rows.next()? {
             let name: String = row.get(1)?;
@@ -72,6 +80,25 @@ impl Survey {
             }
         }
         Ok(survey)
+    }
+
+    fn internal_plan(&self, db: &Connection, sql: &str) -> Result<Replacement, Error> {
+        let has_users_trigger = self.triggers.iter().any(|trigger| !is_internal(&trigger.name));
+        if !has_users_trigger || !self.triggers.iter().any(Trigger::tracks_deletes) {
+            return Ok(Replacement::Harmless);
+        }
+
+        let mut plans = self.internal_plans.lock();
+        if let Some(plan) = plans.get(sql) {
+            return Ok(plan.clone());
+        }
+
+        let plan = Replacement::plan(db, self, sql)?;
+        if plans.len() >= MAX_INTERNAL_PLANS {
+            plans.clear();
+        }
+        plans.insert(sql.to_owned(), plan.clone());
+        Ok(plan)
     }
 
     fn triggers_write_to(&self, table: &str) -> bool {
@@ -120,6 +147,22 @@ impl Upkeep {
 }
 
 impl Context<'_> {
+    /// Prepares an untranslated statement on Stead's own tables, which a user's triggers may watch. Change feeds
+    /// notice the rows that those triggers replace, provided that it runs before the next write is prepared.
+    pub fn prepare_internal(&self, sql: &str) -> Result<CachedStatement<'_>, Error> {
+        let statement = self.connection.prepare_cached(sql)?;
+        if statement.readonly() {
+            return Ok(statement);
+        }
+        let Some(primary) = self.view.lock().primary.clone() else {
+            return Ok(statement);
+        };
+
+        let survey = self.translator.borrow_mut().survey(self, primary.databases.host.registry())?;
+        survey.internal_plan(self, sql)?.apply(self)?;
+        Ok(statement)
+    }
+
     /// Prepares the connection for a statement. `sql` is the text that is about to run.
     pub(crate) fn keep_up(&self, translation: &Translation, sql: &str) -> Result<(), Error> {
         let upkeep = match translation.upkeep.get() {

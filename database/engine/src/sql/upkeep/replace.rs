@@ -8,7 +8,7 @@ use crate::script::tokens;
 use crate::{Context, Error, keyword, split};
 use rusqlite::Connection;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub enum Replacement {
     /// The statement cannot remove a row unnoticed.
     #[default]
@@ -31,7 +31,7 @@ pub fn is_mentioned(sql: &str) -> bool {
 
 impl Trigger {
     /// Whether it is the delete trigger of a change feed or a search index.
-    fn tracks_deletes(&self) -> bool {
+    pub(super) fn tracks_deletes(&self) -> bool {
         self.name.starts_with("stead_changes_delete_") || self.name.starts_with("stead_index_delete_")
     }
 
