@@ -17,6 +17,7 @@ const PRIVILEGES_REFUSAL = 'the template needs privileges on the node: ';
 const TILES_PER_PAGE = 60;
 const MAX_PORT_LINKS = 5;
 const MAX_CHARACTERS = 100_000;
+const OMITTED_LINES = '[Earlier lines are not shown.]\n';
 /** The node serves this from Debian's package. */
 /** For each page, its title and its lists: the API path, a heading, and the command that fills it if no form does. @type {Record<string, [string, string[][]]>} */
 const PAGES = {
@@ -54,7 +55,7 @@ function print(screen, text) {
   const follows = screen.scrollTop + screen.clientHeight >= screen.scrollHeight - 20;
   // oxlint-disable-next-line no-control-regex
   const plain = `${screen.textContent}${text}`.replace(/\x1b\[[0-9;?]*[A-Za-z]|\r|\x07/g, '').replace(/[^\n]\x08/g, '');
-  screen.textContent = plain.slice(-MAX_CHARACTERS);
+  screen.textContent = plain.length > MAX_CHARACTERS ? OMITTED_LINES + plain.slice(-MAX_CHARACTERS) : plain;
   if (follows) screen.scrollTop = screen.scrollHeight;
 }
 
@@ -497,9 +498,10 @@ async function details(context, page, kind, name) {
       put(state, workload.held && holdCard(context, name), card(`State: ${workload.phase}`, actions(context, kind, url, workload, page), gang, notes, table(['Instance', 'State', 'Restarts', 'Node', 'Why'], instances)),
         card('Revisions', null, table(['Revision', 'Submitted', 'By', 'Source'], revisions)));
     }
-    /** @type {{cursor: string, lines: {instance: string, text: string}[]}} */
+    /** @type {{cursor: string, truncated: boolean, lines: {instance: string, text: string}[]}} */
     const logs = await get(`${url}/logs${cursor && `?cursor=${cursor}`}`, context.signal);
     cursor = logs.cursor;
+    if (logs.truncated) print(log, OMITTED_LINES);
     print(log, logs.lines.map((line) => `${page === 'apps' ? `${line.instance} | ` : ''}${line.text}\n`).join(''));
   });
   const screen = kind === 'vms' && (await context.kit.loadScreen()).screenCard(context, 'Graphical console', `${url}/sessions`, { command: ['screen'] });

@@ -48,6 +48,9 @@ def test_a_slip_is_understood_and_words_are_found():
     found = json.loads(stead("guide", "--search", "nut battery", "--json").stdout)
     assert [one["guide"]["name"] for one in found] == ["power-and-ups"] or found[0]["guide"]["name"] == "power-and-ups"
     assert "cannot be combined" in stead("guide", "outage", "--markdown", "--json", code=2).stderr
+    common = json.loads(stead("guide", "--search", "stead", "--json").stdout)[0]
+    assert common["more_lines"] > 0
+    assert f"    and {common['more_lines']} more\n" in stead("guide", "--search", "stead").stdout
     assert "no guide contains" in stead("guide", "--search", "zzzz").stdout
 
 

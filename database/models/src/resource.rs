@@ -13,7 +13,7 @@ pub fn declare(manifest: Manifest) -> Manifest {
     manifest
         .resource(Kind::new("db.models", Stage::Data, ModelState).for_tenants())
         .declare(Confirmation::destroys("series retention --free_now",
-            "This permanently deletes the points that are older than {keep}."))
+            "This permanently deletes the points and rollups that the policy does not keep, without waiting for the trash period."))
         .declare(Confirmation::destroys("series retention --keep",
             "This permanently deletes the points that are older than {keep}. A shorter policy waits for the trash period."))
         .declare(Confirmation::destroys("series retention --keep_rollups",

@@ -85,6 +85,8 @@ pub struct Found {
     pub guide: Guide,
     /// The first lines with it.
     pub lines: Vec<&'static str>,
+    /// The number of further matching lines.
+    pub more_lines: usize,
     /// How many lines have it.
     pub hits: usize,
 }
@@ -108,6 +110,7 @@ pub fn search(words: &str) -> Vec<Found> {
             let said = has(&format!("{} {} {} {}", about.name, about.title, about.summary, about.needs));
             (said || !lines.is_empty()).then(|| Found {
                 hits: lines.len() + usize::from(said) * 2,
+                more_lines: lines.len().saturating_sub(SHOWN),
                 lines: lines.into_iter().take(SHOWN).collect(),
                 guide,
             })

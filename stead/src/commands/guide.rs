@@ -59,7 +59,7 @@ fn list(global: &Global) -> Result<u8, Failure> {
 fn search(global: &Global, words: &str) -> Result<u8, Failure> {
     let found = stead_guide::search(words);
     if global.json {
-        let json = |found: &Found| serde_json::json!({ "guide": found.guide.about, "lines": found.lines });
+        let json = |found: &Found| serde_json::json!({ "guide": found.guide.about, "lines": found.lines, "more_lines": found.more_lines });
         output::json(&found.iter().map(json).collect::<Vec<_>>());
         return Ok(failure::OK);
     }
@@ -70,6 +70,9 @@ fn search(global: &Global, words: &str) -> Result<u8, Failure> {
         output::line(format_args!("{}: {}", found.guide.about.name, found.guide.about.summary));
         for line in &found.lines {
             output::line(format_args!("    {line}"));
+        }
+        if found.more_lines > 0 {
+            output::line(format_args!("    and {} more", found.more_lines));
         }
     }
     Ok(failure::OK)

@@ -204,3 +204,16 @@ def test_a_raw_query_reports_the_rollups_that_it_omits(rolled):
     query = {"op": "series.query", "measurement": "m"}
     queries = [query, {**query, "aggregate": "sum"}, {**query, "from": "1h"}]
     assert rolled.user.json(f"databases/{rolled.name}/transaction", queries)["truncated"] == [0]
+
+
+@pytest.mark.parametrize("options", [[], ["--rollup", "none"], ["--keep-rollups", "2d"]])
+def test_free_now_needs_no_other_option(db, options):
+    assert "no default policy" in db.refused({"op": "series.retention", "free_now": True})
+    db.run("series.write", lines=f"m value=1 {OLD}", precision="s")
+    db.run("series.retention", keep="1d", rollup="1h")
+    assert db.run("series.expire")["deleted"] == 0
+    assert "no policy of its own" in db.refused({"op": "series.retention", "measurement": "m", "free_now": True})
+
+    db.command("series", "retention", "--free-now", *options)
+    assert db.run("series.retention")[0]["keep"] == "1d"
+    assert db.run("series.expire")["deleted"] > 0

@@ -15,7 +15,7 @@ pub(super) const DEFAULT_POLICY: &str = "*";
 
 /// Changes or removes a retention policy, and returns all policies.
 ///
-/// An omitted rule keeps the value that applies to the measurement. Without a rule or `remove`, nothing changes.
+/// An omitted rule keeps the value that applies to the measurement. With only `free_now`, the policy stays and stops waiting.
 #[derive(Args, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SeriesRetention {
@@ -36,7 +36,7 @@ pub struct SeriesRetention {
     #[serde(default)]
     pub remove: bool,
     /// Apply a shorter policy without waiting for the trash period
-    #[arg(long, requires = "keep")]
+    #[arg(long)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub free_now: bool,
 }
@@ -70,9 +70,9 @@ impl SeriesRetention {
         self.given_rules() > 0
     }
 
-    /// Whether it omits a rule, which a primary of an older release would remove.
+    /// Whether it omits a rule. A primary of an older release would remove that rule, or ignore `free_now`.
     pub(crate) fn is_partial(&self) -> bool {
-        matches!(self.given_rules(), 1 | 2)
+        (self.sets_policy() || self.free_now) && self.given_rules() < 3
     }
 
     pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
@@ -80,12 +80,13 @@ impl SeriesRetention {
         match (self.sets_policy(), self.remove) {
             (true, true) => return Err(Error::invalid("a policy cannot be both set and removed")),
             (true, false) => self.set(db, measurement)?,
+            (false, false) if self.free_now => stop_waiting(db, measurement)?,
             _ if !exists(db, "stead_retention")? => return Ok(json!([])),
             (false, true) => {
                 // The default policy then applies, and may be shorter.
                 let old = holds::Ages::of(db, measurement)?;
                 db.execute("DELETE FROM stead_retention WHERE measurement = ?1", [measurement])?;
-                holds::add(db, measurement, old)?;
+                self.hold(db, measurement, old)?;
             }
             (false, false) => {}
         }
@@ -103,6 +104,11 @@ impl SeriesRetention {
             "INSERT OR REPLACE INTO stead_retention VALUES (?1, ?2, ?3, ?4)",
             (measurement, policy.keep, policy.rollup, policy.keep_rollups),
         )?;
+        self.hold(db, measurement, old)
+    }
+
+    /// Keeps the `old` ages in force for the trash period, unless the caller has declined that.
+    fn hold(&self, db: &Store<'_>, measurement: &str, old: holds::Ages) -> Result<(), Error> {
         match self.free_now {
             true => holds::end(db, measurement),
             false => holds::add(db, measurement, old),
@@ -130,6 +136,21 @@ impl SeriesRetention {
         }
         Ok(Policy { keep, rollup, keep_rollups })
     }
+}
+
+/// Applies a measurement's own policy at once.
+fn stop_waiting(db: &Store<'_>, measurement: &str) -> Result<(), Error> {
+    let sql = "SELECT 1 FROM stead_retention WHERE measurement = ?1";
+    if exists(db, "stead_retention")? && db.prepare_cached(sql)?.exists([measurement])? {
+        return holds::end(db, measurement);
+    }
+
+    Err(Error::invalid(match measurement {
+        DEFAULT_POLICY => "there is no default policy; add --keep, or name a --measurement".to_owned(),
+        _ => {
+            format!("measurement {measurement:?} has no policy of its own; add --keep, or omit --measurement")
+        }
+    }))
 }
 
 /// Parses a duration, or the word `unset`, which removes the rule.

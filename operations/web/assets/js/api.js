@@ -82,10 +82,25 @@ export async function ask(method, url, { body, signal, headers = {} } = {}) {
   return answer;
 }
 
-export async function get(url, signal) {
-  return (await ask('GET', url, { signal })).json().catch((why) => {
+/** @param {Response} response */
+function readJson(response) {
+  return response.json().catch((why) => {
     throw why instanceof TypeError ? new Problem(0, { detail: 'the connection was lost' }) : why;
   });
+}
+
+export async function get(url, signal) {
+  return readJson(await ask('GET', url, { signal }));
+}
+
+/**
+ * Gets an object from a route that reports a cut list in a header, and adds that as `truncated`.
+ * @param {string} url
+ * @param {AbortSignal} [signal]
+ */
+export async function getLimited(url, signal) {
+  const response = await ask('GET', url, { signal });
+  return { ...await readJson(response), truncated: response.headers.get('x-stead-truncated') === 'true' };
 }
 
 export async function post(url, body = {}, signal) {

@@ -1,6 +1,6 @@
 // The Overview page: health first, then people, disks, backups and apps, and then the load. It names no files.
 
-import { get, path } from '../api.js';
+import { get, getLimited, path } from '../api.js';
 import { line, past } from '../chart.js';
 import { h, icon, put } from '../dom.js';
 import { bucketUrl } from '../facts.js';
@@ -12,6 +12,7 @@ import { capital, card, copyButton, empty, explain, failed, figure, withCode } f
 const REFRESH_MS = 2000;
 const PATIENCE_MS = 250;
 const METERS = 8;
+const LARGEST_BUCKETS = 8;
 const HOUR_S = 3600;
 // How often all nodes are asked what they measure: their meters are, about as often.
 const NODES_MS = 10000;
@@ -30,14 +31,15 @@ function tile(label, value, source, more) {
   return h('div', { class: 'tile' }, h('div', { class: 'label' }, label), h('div', { class: 'big' }, figure(value, source)), more);
 }
 
-function disks({ buckets, space: { total, free } }) {
+function disks({ buckets, truncated, space: { total, free } }) {
   const stored = buckets.reduce((sum, bucket) => sum + bucket.bytes, 0);
   const files = buckets.reduce((sum, bucket) => sum + bucket.objects, 0);
   return [
     h('div', { class: 'big' }, figure(`${bytes(free)} free`, 'Free space for data on this node.')),
     h('progress', { max: total || 1, value: total - free, 'aria-label': 'Used disk space' }),
     h('p', { class: 'quiet' }, `${bytes(total - free)} of ${bytes(total)} used. `,
-      figure(`${many(files, 'item')} with ${bytes(stored)}`, 'Current objects in all buckets, before deduplication.'), '.'),
+      figure(`${many(files, 'item')} with ${bytes(stored)}`, 'Current objects in all buckets, before deduplication.'),
+      truncated ? ` in the first ${many(buckets.length, 'bucket')}.` : '.'),
   ];
 }
 
@@ -69,7 +71,7 @@ function space(view) {
       h('p', {}, 'Create one under ', h('a', { href: '/buckets' }, 'Buckets'), ', or with any S3 client:'),
       h('div', { class: 'row tight' }, h('pre', { class: 'grow', tabindex: '0' }, command), copyButton(command, 'command')));
   }
-  const sorted = [...view.buckets].sort((a, b) => b.bytes + (b.version_bytes ?? 0) - a.bytes - (a.version_bytes ?? 0)).slice(0, 8);
+  const sorted = [...view.buckets].sort((a, b) => b.bytes + (b.version_bytes ?? 0) - a.bytes - (a.version_bytes ?? 0)).slice(0, LARGEST_BUCKETS);
   const largest = Math.max(1, ...sorted.map((bucket) => bucket.bytes + (bucket.version_bytes ?? 0)));
   return h('ul', { class: 'bars' }, sorted.map((bucket) => {
     const older = bucket.version_bytes ?? 0;
@@ -83,6 +85,14 @@ function space(view) {
           older ? [' + ', figure(`${bytes(older)} noncurrent`, 'Earlier versions of objects in this bucket.')] : null)),
       h('div', { class: 'bar split', 'aria-hidden': 'true' }, now, then));
   }));
+}
+
+/** @param {{buckets: unknown[], truncated: boolean}} view */
+function omittedBuckets({ buckets, truncated }) {
+  if (buckets.length <= LARGEST_BUCKETS) return null;
+
+  const compared = `${truncated ? 'the first ' : ''}${many(buckets.length, 'bucket')}`;
+  return h('p', { class: 'quiet' }, `The ${LARGEST_BUCKETS} largest of ${compared}.`);
 }
 
 const drawn = (history, name, label, format) => line(history?.series?.find((one) => one.name === name)?.points ?? [], { label, format });
@@ -137,16 +147,16 @@ export default async function overview({ root, signal, me }) {
   const draw = (view) => {
     put(slots.moving, moving(view, history));
     put(slots.power, power(view.power, history), byNode(nodes, view.node.id));
-    const state = JSON.stringify([view.buckets, view.space.free >> 20, view.warnings]);
+    const state = JSON.stringify([view.buckets, view.truncated, view.space.free >> 20, view.warnings]);
     // What did not change stays, and with it the focus and the tooltip.
     if (state === shown) return;
     shown = state;
     put(slots.disks, disks(view));
     put(slots.warnings, warnings(view));
-    put(slots.space, space(view));
+    put(slots.space, space(view), omittedBuckets(view));
   };
   const refresh = async () => {
-    const [view, series] = await Promise.all([get(path('overview'), signal), me.may_monitor && measured(signal).catch(() => history)]);
+    const [view, series] = await Promise.all([getLimited(path('overview'), signal), me.may_monitor && measured(signal).catch(() => history)]);
     history = series;
     if (!busy()) draw(view);
     return view;
