@@ -3,7 +3,7 @@
 
 /** @typedef {import('../../operations/web/assets/js/kit.js').PageContext} PageContext */
 /** @typedef {import('../../operations/web/assets/js/schedule.js').Schedule & {test_every_secs: number | null}} Schedule */
-/** @typedef {{name: string, location: string, schedule: Schedule, running: boolean, problem: string | null, old_kit_snapshot?: number, jobs: Record<string, {succeeded: string | null} | undefined>}} Target */
+/** @typedef {{name: string, location: string, node?: string, schedule: Schedule, running: boolean, problem: string | null, old_kit_snapshot?: number, jobs: Record<string, {succeeded: string | null} | undefined>}} Target */
 /** @typedef {{name: string, state: string, node: string, used_bytes: number | null, offer: {quota_bytes: number}}} Friend */
 /** @typedef {{snapshot: number, created: string | null, complete: boolean, error?: string}} Snapshot */
 /** @typedef {{resource: string, size_bytes: number, exists: boolean}} Resource */
@@ -41,7 +41,7 @@ function locations({ kit: { field } }) {
   const secret = { type: 'password', autocomplete: 'new-password' };
   const ca = () => text('CA file', 'ca', { required: false }, 'Optional. A path on the nodes, for a server with a private certificate.');
   return {
-    dir: ['Directory or mounted disk', () => text('Directory', 'path', { placeholder: '/mnt/backup' }, 'It must exist on every node, and the service must be allowed to write to it.')],
+    dir: ['Directory or mounted disk', () => text('Directory', 'path', { placeholder: '/mnt/backup' }, 'It must exist on at least one node, and the service must be allowed to write to it.')],
     s3: ['S3 bucket', () => [text('URL', 'url', { placeholder: 'https://s3.example.org/BUCKET' }), text('Region', 'region', { value: 'us-east-1' }),
       text('Access key', 'key_id'), text('Secret key', 'secret', secret), ca()]],
     webdav: ['WebDAV server', () => [text('URL', 'url', { placeholder: 'https://dav.example.org/backups' }), text('User', 'user', { required: false }),
@@ -158,7 +158,8 @@ async function targetCard(context, target) {
   const { describeRetention, describeTiming } = await context.kit.loadSchedule();
   const { name, jobs, problem, schedule, old_kit_snapshot: oldSnapshot } = target;
   const last = (/** @type {string} */ job) => (jobs[job]?.succeeded ? ago(jobs[job].succeeded) : 'Never');
-  const facts = { Location: target.location, Schedule: describeTiming(schedule), Keeps: describeRetention(schedule), 'Last backup': last('backup'), 'Last test restore': last('test') };
+  const place = target.node ? `${target.location} on ${target.node}` : target.location;
+  const facts = { Location: place, Schedule: describeTiming(schedule), Keeps: describeRetention(schedule), 'Last backup': last('backup'), 'Last test restore': last('test') };
   const state = problem ? badge('Needs attention', 'warn') : badge('OK', 'on');
   // The next step after the last semicolon is a command, which the buttons replace.
   return card(name, target.running ? badge('Running', 'on') : state, h('div', { class: 'stack' },

@@ -181,14 +181,19 @@ async fn administrator_step(calls: &Calls, name: &str) -> Result<Option<Step>> {
 }
 
 async fn backup_step(calls: &Calls, backup: &SetupBackup) -> Result<Step> {
+    let targets: Vec<Value> = calls.get("backup/targets").await?;
+    let current = targets.iter().find(|target| target["name"] == DEFAULT_NAME);
+
+    // The directory that the target already has may be on another node.
     if let Some(path) = backup.location["path"].as_str().map(Path::new)
+        && current.is_none_or(|target| target["location"] != format!("dir {}", path.display()))
         && !(path.is_absolute() && path.is_dir())
     {
         let message = format!("{path:?} is not the absolute path of a directory on the node");
         return Err(ApiError::invalid(message).next("mount the disk or create the directory first"));
     }
-    let targets: Vec<Value> = calls.get("backup/targets").await?;
-    let (method, verb, mut schedule) = match targets.iter().find(|target| target["name"] == DEFAULT_NAME) {
+
+    let (method, verb, mut schedule) = match current {
         Some(target) => (Method::PUT, "Update", target["schedule"].clone()),
         None => {
             let schedule = json!({ "every_secs": DAY_SECS, "test_every_secs": 30 * DAY_SECS, "keep": 30 });

@@ -4,9 +4,11 @@
 mod contents;
 mod remote;
 mod rotation;
+mod verify;
 
 pub use contents::Cache;
 pub use rotation::{KitsReplaced, OldKitRequest};
+pub use verify::VerifyTarget;
 
 use crate::bucket::BucketRestored;
 use crate::friend::{Invite, Offer};
@@ -42,6 +44,9 @@ pub struct BackupTarget {
     pub name: String,
     /// The type and address, without credentials.
     pub location: String,
+    /// In a cluster of several nodes: the one that owns the target's directory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<String>,
     pub schedule: Schedule,
     /// Whether a job is running.
     pub running: bool,
@@ -237,6 +242,7 @@ pub fn routes() -> Vec<Endpoint> {
         .chain(contents::routes())
         .chain(remote::routes())
         .chain(rotation::routes())
+        .chain([verify::route()])
         .collect()
 }
 
@@ -275,9 +281,16 @@ fn done(result: Result<(), Failure>) -> Done {
 
 async fn targets(Service(backups): Service<Backups>) -> Result<Json<Vec<BackupTarget>>, ApiError> {
     let running = backups.running_jobs().await;
+    let members = backups.host.cluster().members();
+
     let targets = backups.targets().map_err(error)?.into_iter().map(|(name, target)| {
-        let check = target.health(&name, backups.host.context().now());
+        let check = target.health(&name, backups.waiting(&name), backups.host.context().now());
+        let owner = members.iter().find(|member| target.node.as_ref() == Some(&member.node));
+
         BackupTarget {
+            node: owner
+                .filter(|_| members.len() > 1)
+                .map(|owner| backups.host.cluster().display_name(&owner.node)),
             location: backups
                 .target(&name)
                 .map_or_else(|failure| failure.message, |(_, kit)| kit.1.to_string()),
@@ -399,7 +412,8 @@ async fn open(
             stead_runtime::blocking(move || Repository::open_read_only(&path)).await.map_err(error)?
         }
         BackupSource::Target(name) => {
-            backups.kit_of(&name, snapshot)?.read(Purpose::Use, host.tasks()).await?
+            let kit = backups.kit_of(&name, snapshot)?;
+            backups.connector(&name).await.map_err(error)?.read(&kit).await?
         }
         BackupSource::Kit(text) => Kit::parse(&text)?.read(Purpose::Recover, host.tasks()).await?,
     };

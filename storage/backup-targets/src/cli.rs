@@ -5,12 +5,12 @@ pub(crate) mod only_target;
 mod report;
 mod rotation;
 
-pub use report::Report;
+pub use report::{Report, Verified};
 pub use rotation::KitCommand;
 
 use crate::TARGET_FAILED;
-use crate::api::RestoreResource;
 use crate::api::{BackupSource, BackupTarget, KitRequest, RecoveryKit, RestoreBucket, TargetOptions};
+use crate::api::{RestoreResource, VerifyTarget};
 use crate::bucket::BucketRestored;
 use crate::kit::{Destination, Kit, MAX_TEXT_BYTES};
 use crate::repository::Purpose;
@@ -180,33 +180,42 @@ pub struct Source {
 }
 
 impl Source {
-    /// Opens the backup for reading. Use the result only in blocking code.
-    pub async fn open(&self, global: &Global) -> Result<Repository, Failure> {
-        let tasks = Tasks::new();
+    /// Opens a directory or a kit's backup for reading. Use the result only in blocking code.
+    pub async fn open(&self) -> Result<Repository, Failure> {
         stead_runtime::keep_large_buffers();
         match (&self.dir, &self.target) {
             (Some(dir), _) => Ok(Repository::open_read_only(dir)?),
-            (_, Some(name)) => {
-                if has_old_kit(global, name).await? {
-                    output::notice(format_args!(
-                        "note: this reads only the snapshots of the current kit; for older ones, \
-                         pass the output of `stead backup old-kit {name}` to --kit"
-                    ));
-                }
-                Kit::parse(&fetch_kit(global, name, false).await?.kit)?.read(Purpose::Use, &tasks).await
-            }
-            _ => self.find_kit().await?.read(Purpose::Recover, &tasks).await,
+            // Only the cluster reads a target, because its directory may be on any node.
+            (_, Some(_)) => Err(Failure::usage("--target restores single resources into the running cluster").next(
+                "add --only KIND/NAME or --bucket NAME; to restore the whole cluster, use --kit FILE and an empty --data directory",
+            )),
+            _ => self.find_kit().await?.read(Purpose::Recover, &Tasks::new()).await,
         }
     }
 
-    /// Prints the snapshots. A remote cluster reads its own target, which this machine may not reach.
+    /// Reads one snapshot, or all, and checks every hash.
+    pub async fn verify(&self, global: &Global, snapshot: Option<u64>) -> Result<Verified, Failure> {
+        if let Some(name) = &self.target {
+            return steps(global, "verifying", url(name).segment("verify"), &VerifyTarget { snapshot }).await;
+        }
+
+        let repository = self.open().await?;
+        let spinner = progress::spinner("verifying", global.json);
+        let show = |bytes: u64| progress::message(&spinner, &size(bytes));
+
+        let mut verified = Verified::default();
+        let result = tokio::task::block_in_place(|| verified.add(&repository, snapshot, u64::MAX, &show));
+        spinner.finish_and_clear();
+        result?;
+        Ok(verified)
+    }
+
+    /// Prints the snapshots.
     pub async fn list(&self, global: &Global) -> Result<(), Failure> {
         let reports: Vec<Report> = match &self.target {
-            Some(name) if is_remote(global) || has_old_kit(global, name).await? => {
-                find(global, Needs::Node).await?.get(url(name).segment("snapshots")).await?
-            }
+            Some(name) => find(global, Needs::Node).await?.get(url(name).segment("snapshots")).await?,
             _ => {
-                let repository = self.open(global).await?;
+                let repository = self.open().await?;
                 tokio::task::block_in_place(|| Report::list(&repository))?
             }
         };
@@ -313,13 +322,6 @@ fn read_kit(path: &Path) -> Result<Kit, Failure> {
     Kit::parse(&json.unwrap_or(text))
 }
 
-/// Whether a target has snapshots that only the node has the keys for.
-async fn has_old_kit(global: &Global, name: &str) -> Result<bool, Failure> {
-    let client = find(global, Needs::Node).await?;
-    let targets: Vec<BackupTarget> = client.get(Url::new("/api/v1/backup/targets")).await?;
-    Ok(targets.iter().any(|target| target.name == name && target.old_kit_snapshot.is_some()))
-}
-
 fn absolute_if_path(address: &str) -> String {
     let path = std::path::absolute(address).ok().filter(|path| path.exists());
     path.map_or_else(|| address.to_owned(), |path| path.display().to_string())
@@ -359,12 +361,6 @@ async fn steps<T: DeserializeOwned>(
     result
 }
 
-async fn fetch_kit(global: &Global, name: &str, print: bool) -> Result<RecoveryKit, Failure> {
-    // The remote route marks the kit as printed, so it must not serve a command that only uses the kit.
-    let target = if print { privileged_target(global, name) } else { url(name) };
-    find(global, Needs::Node).await?.post(target.segment("kit"), &KitRequest { print }).await
-}
-
 /// Adds a snapshot to a target, after any job that is running on it.
 pub async fn create(global: &Global, name: &str) -> Result<(), Failure> {
     run_job(global, name, Job::Backup).await
@@ -398,7 +394,9 @@ pub async fn run(global: &Global, command: Command) -> Result<(), Failure> {
             run_job(global, &name, if quick { Job::Check } else { Job::Test }).await
         }
         Command::Kit { name } => {
-            let kit = fetch_kit(global, &name, true).await?;
+            let route = privileged_target(global, &name).segment("kit");
+            let client = find(global, Needs::Node).await?;
+            let kit: RecoveryKit = client.post(route, &KitRequest { print: true }).await?;
             if global.json {
                 output::json(&kit)
             } else {
@@ -479,9 +477,13 @@ fn list(global: &Global, targets: &[BackupTarget]) {
                 .unwrap_or("off".into()),
             target.schedule.calendar().describe_retention(target.schedule.keep as usize),
         );
+        let location = match &target.node {
+            Some(node) => format!("{} on {node}", target.location),
+            None => target.location.clone(),
+        };
         table.row([
             target.name.clone(),
-            target.location.clone(),
+            location,
             every,
             keep,
             last(Job::Backup),

@@ -3,6 +3,7 @@
 //! A job starts with an event. If a member that was cut off still runs an older job, that event fences it: before it
 //! deletes anything or publishes a snapshot, a job checks that its own event is still the latest.
 
+use crate::connector::Connector;
 use crate::replay::Replayed;
 use crate::repository::Opened;
 use crate::service::{Backups, own_caller};
@@ -49,11 +50,16 @@ impl Backups {
 
     /// Runs a job after any other on the same target, and records its outcome.
     pub async fn run(self: Arc<Self>, name: &str, job: Job, progress: Progress) -> Result<Outcome, Failure> {
-        let (_running, subject, caller) =
-            (self.wait_for_turn(name).await, subject("job", name), own_caller());
-        self.target(name)?;
-        let started = self.append(&caller, &subject, None, &JobRan { job, outcome: None }).await?;
-        let result = self.attempt(name, job, started, progress).await;
+        let _running = self.wait_for_turn(name).await;
+        let subject = subject("job", name);
+        let caller = own_caller();
+
+        // An offline node is not recorded as a failure, which would outlast its return and delay the next job.
+        let connector = self.connector(name).await?;
+        let start = JobRan { job, outcome: None, node: connector.holder.clone() };
+        let started = self.append(&caller, &subject, None, &start).await?;
+
+        let result = self.attempt(&connector, name, job, started, progress).await;
         if self.host.tasks().shutdown_signal().is_set() {
             return Err(Failure::new(codes::NOT_RUNNING, "the node is stopping"));
         }
@@ -71,20 +77,22 @@ impl Backups {
             outcome.warning,
             "a backup job finished"
         );
-        self.append(&caller, &subject, Some(started), &JobRan { job, outcome: Some(outcome.clone()) })
-            .await?;
+
+        let end = JobRan { job, outcome: Some(outcome.clone()), node: None };
+        self.append(&caller, &subject, Some(started), &end).await?;
         Ok(outcome)
     }
 
     async fn attempt(
         &self,
+        connector: &Connector,
         name: &str,
         job: Job,
         started: Position,
         progress: Progress,
     ) -> Result<Outcome, Failure> {
         let ((target, kit), host) = (self.target(name)?, self.host.clone());
-        let storage = self.connect(&target, &kit).await?;
+        let storage = self.connect(connector, &target, &kit).await?;
         let owned = crate::owner::check(&*storage, &target.owner).await;
         owned.map_err(|error| kit.failure(error))?;
         let fenced = Fenced {
@@ -97,7 +105,7 @@ impl Backups {
         let opened = kit.open(Arc::new(fenced), Some(&target), host.tasks()).await?;
         // The new snapshot then lists them. Without the old backup, the revocation of its kit is refused.
         if job == Job::Backup
-            && let Err(failure) = self.carry_over_archive(name, &kit, &opened.repository).await
+            && let Err(failure) = self.carry_over_archive(connector, name, &kit, &opened.repository).await
         {
             tracing::warn!(
                 name,

@@ -9,11 +9,14 @@
 mod api;
 mod bucket;
 pub mod cli;
+mod connector;
 mod friend;
 mod jobs;
 mod kit;
 mod log_archive;
 mod owner;
+mod placement;
+mod relay;
 mod replay;
 mod repository;
 mod resource;

@@ -1,7 +1,7 @@
 //! Protects the log segments that were archived to a target, which has their only copy.
 
+use crate::connector::Connector;
 use crate::kit::Kit;
-use crate::repository::Purpose;
 use crate::service::{Backups, invalid};
 use stead_backup::Repository;
 use stead_event::Cid;
@@ -54,6 +54,7 @@ impl Backups {
     /// Copies the archived segments that only the backups of a target's old kits have.
     pub async fn carry_over_archive(
         &self,
+        connector: &Connector,
         name: &str,
         kit: &Kit,
         current: &Repository,
@@ -64,7 +65,7 @@ impl Backups {
             if roots.is_empty() || old == *kit {
                 continue;
             }
-            let source = old.read(Purpose::Use, self.host.tasks()).await?;
+            let source = connector.read(&old).await?;
             for root in &roots {
                 let mut blocks = Vec::new();
                 let keep = |block| {

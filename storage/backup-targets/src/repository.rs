@@ -4,7 +4,7 @@ use crate::friend::{FriendStorage, Tagged};
 use crate::kit::{Destination, Kit};
 use crate::state::Target;
 use bytes::Bytes;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use stead_backup::{BackupError, Catalog, Repository};
@@ -43,11 +43,30 @@ impl Kit {
         }
     }
 
+    /// The directory of this kit's backup, if the target is a directory. An empty mount point lacks it.
+    pub fn backup_directory(&self) -> Option<PathBuf> {
+        self.directory().map(|root| root.join(self.prefix()))
+    }
+
+    /// The local files that a connection to the storage needs.
+    pub fn files(&self) -> Vec<&Path> {
+        match &self.1 {
+            Destination::Storage(Location::Ceph { conf, keyring, .. }) => {
+                Vec::from_iter([conf.as_path()].into_iter().chain(keyring.as_deref()))
+            }
+            Destination::Storage(Location::S3 { ca, .. } | Location::Webdav { ca, .. }) => {
+                Vec::from_iter(ca.as_deref())
+            }
+            _ => Vec::new(),
+        }
+    }
+
     pub fn failure(&self, error: impl std::fmt::Display) -> Failure {
         let next = "check the storage; pass a new address with --at, and new credentials in the environment";
         Failure::new(crate::TARGET_FAILED.code, format!("cannot use {}: {error}", self.1)).next(next)
     }
 
+    /// Connects from this machine. A node opens its own targets with a [`Connector`](crate::connector::Connector).
     pub async fn connect(&self, purpose: Purpose, tasks: &Tasks) -> Result<Arc<dyn Storage>, Failure> {
         let storage = match &self.1 {
             Destination::Storage(location) => {
@@ -64,16 +83,19 @@ impl Kit {
         storage.map_err(|error| self.failure(error))
     }
 
-    /// Like [`Self::connect`], but fails unless the storage has a snapshot.
-    pub async fn find(&self, purpose: Purpose, tasks: &Tasks) -> Result<Arc<dyn Storage>, Failure> {
-        let storage = self.connect(purpose, tasks).await?;
+    /// Fails unless this machine reaches the storage, and finds a snapshot there.
+    pub async fn find(&self, purpose: Purpose, tasks: &Tasks) -> Result<(), Failure> {
+        self.require_snapshot(&*self.connect(purpose, tasks).await?).await
+    }
+
+    pub async fn require_snapshot(&self, storage: &dyn Storage) -> Result<(), Failure> {
         let snapshots = storage.list("snapshots").await.map_err(|error| self.failure(error))?;
         match snapshots.is_empty() {
             true => Err(self.failure(format_args!(
                 "it has no snapshot in {}, or this kit was replaced and revoked",
                 self.prefix()
             ))),
-            false => Ok(storage),
+            false => Ok(()),
         }
     }
 

@@ -143,6 +143,17 @@ impl Resource for Targets {
             backups.check_new_target(&change.name)?;
         }
         backups.resolve(&change.name, schedule)?;
+
+        // The directory may be on another node, which a change of the schedule does not need.
+        if let Location::Dir { path } = &location
+            && path.is_absolute()
+        {
+            let is_kept =
+                !change.is_new() && backups.target(&change.name)?.1.directory() == Some(path.as_path());
+            if is_kept || backups.choose_owner(path).await != scope.host.context().node {
+                return Ok(());
+            }
+        }
         location.check_directory()
     }
 

@@ -1,7 +1,6 @@
 //! Prunes a target by the rules in force, and names what a shorter retention will delete.
 
 use crate::jobs::THREADS;
-use crate::repository::Purpose;
 use crate::service::Backups;
 use crate::state::{GRANTS, TARGETS, Target, subject};
 use std::time::Duration;
@@ -92,7 +91,7 @@ impl Backups {
 
     async fn snapshot_names(&self, name: &str) -> Result<Vec<(String, Timestamp)>, Failure> {
         let (_, kit) = self.target(name)?;
-        let repository = kit.read(Purpose::Use, self.host.tasks()).await?;
+        let repository = self.connector(name).await?.read(&kit).await?;
         let times = THREADS.run(move || snapshot_times(&repository)).await?;
         Ok(times.into_iter().map(|(number, time)| (format!("snapshot {number}"), time)).collect())
     }

@@ -6,6 +6,7 @@
 //! Every snapshot holds the kits of all targets. One append therefore replaces all keys and fences all jobs:
 //! otherwise an old kit would lead to another target, whose next snapshot holds the new key.
 
+use crate::connector::Connector;
 use crate::kit::{Destination, Kit};
 use crate::repository::Purpose;
 use crate::service::{Backups, own_caller};
@@ -96,11 +97,23 @@ impl Backups {
 
     /// The kit that reads a snapshot, by default the newest.
     pub fn kit_of(&self, name: &str, snapshot: Option<u64>) -> Result<Kit, Failure> {
-        let (target, kit) = self.target(name)?;
+        let (target, current) = self.target(name)?;
+        self.kit_reading(&target, &current, snapshot)
+    }
+
+    /// Like [`Self::kit_of`], with the address and credentials of `current`.
+    pub fn kit_reading(&self, target: &Target, current: &Kit, snapshot: Option<u64>) -> Result<Kit, Failure> {
         match target.old_kit_of(snapshot.unwrap_or(target.last_snapshot)) {
-            Some(old) => self.old_kit(old, &kit),
-            None => Ok(kit),
+            Some(old) => self.old_kit(old, current),
+            None => Ok(current.clone()),
         }
+    }
+
+    /// A target with the kit of its newest snapshot. The directory of a later kit may not exist yet.
+    pub fn target_with_newest_kit(&self, name: &str) -> Result<(Target, Kit), Failure> {
+        let (target, current) = self.target(name)?;
+        let kit = self.kit_reading(&target, &current, None)?;
+        Ok((target, kit))
     }
 
     /// The kits that have snapshots, oldest first, each with the highest number that it reads.
@@ -118,12 +131,16 @@ impl Backups {
 
     /// Connects for writing. The directory of a new key is created only beside the old one, never on an empty
     /// mount point.
-    pub async fn connect(&self, target: &Target, kit: &Kit) -> Result<Arc<dyn Storage>, Failure> {
-        let tasks = self.host.tasks();
-        match (kit.connect(Purpose::Use, tasks).await, target.old_kits.first()) {
+    pub async fn connect(
+        &self,
+        connector: &Connector,
+        target: &Target,
+        kit: &Kit,
+    ) -> Result<Arc<dyn Storage>, Failure> {
+        match (connector.connect(kit, Purpose::Use).await, target.old_kits.first()) {
             (Err(_), Some(old)) if target.awaits_first_backup() => {
-                self.old_kit(old, kit)?.connect(Purpose::Use, tasks).await?;
-                kit.connect(Purpose::Create, tasks).await
+                connector.connect(&self.old_kit(old, kit)?, Purpose::Use).await?;
+                connector.connect(kit, Purpose::Create).await
             }
             (result, _) => result,
         }
@@ -148,11 +165,14 @@ impl Backups {
                 format!("fix the cause, run `stead backup create --target {name}`, and repeat the command"),
             ));
         }
-        self.require_no_archive(name, Some(&kit.read(Purpose::Use, self.host.tasks()).await?))?;
+
+        let connector = self.connector(name).await?;
+        self.require_no_archive(name, Some(&connector.read(&kit).await?))?;
+
         let mut deleted_snapshots = 0;
         // At a friend, the first kit's listing includes all other objects, so it comes last.
         for old in target.old_kits.iter().rev() {
-            deleted_snapshots += self.delete_backup(name, &target, &kit, old).await?;
+            deleted_snapshots += self.delete_backup(&connector, name, &target, &kit, old).await?;
         }
         self.append(caller, &subject("kit", name), None, &OldKitsRevoked { through }).await?;
         Ok(KitsRevoked {
@@ -188,6 +208,7 @@ impl Backups {
     /// Deletes the objects of an old kit, and returns the number of its snapshots.
     async fn delete_backup(
         &self,
+        connector: &Connector,
         name: &str,
         target: &Target,
         kit: &Kit,
@@ -196,8 +217,8 @@ impl Backups {
         let failed = |error: StorageError| kit.failure(error).next("fix the cause and repeat the command");
         // The test restore has shown that the storage is mounted. A kit without a backup may have no
         // directory.
-        let (old_kit, tasks) = (self.old_kit(old, kit)?, self.host.tasks());
-        let storage = old_kit.connect(Purpose::Create, tasks).await?;
+        let old_kit = self.old_kit(old, kit)?;
+        let storage = connector.connect(&old_kit, Purpose::Create).await?;
         let current_tag = kit.tag().map(hex::encode);
         // At a friend, all keys share one owner.
         let owner = if current_tag.is_some() { &target.owner } else { &old.owner };

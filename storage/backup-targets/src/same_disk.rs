@@ -28,11 +28,11 @@ impl Backups {
     pub async fn check_disks(&self) {
         let mut targets = Vec::new();
         // The jobs and the health check of a target report it if it is unreadable.
-        for (name, target) in self.targets().unwrap_or_default() {
-            if let Ok(kit) = self.unseal(&target.sealed)
-                && let Some(path) = kit.directory()
+        for (name, _) in self.targets().unwrap_or_default() {
+            if let Ok((_, kit)) = self.target_with_newest_kit(&name)
+                && let Some((path, backup)) = kit.directory().zip(kit.backup_directory())
             {
-                targets.push((name, path.to_owned()));
+                targets.push((name, path.to_owned(), backup));
             }
         }
         if targets.is_empty() {
@@ -46,9 +46,9 @@ impl Backups {
     }
 }
 
-/// Blocking.
+/// Each target has its name, its path and the directory of its backup. Blocking.
 fn find_warnings(
-    targets: Vec<(String, PathBuf)>,
+    targets: Vec<(String, PathBuf, PathBuf)>,
     data: PathBuf,
     store: &BlockStore,
 ) -> BTreeMap<String, Check> {
@@ -60,8 +60,9 @@ fn find_warnings(
         }
     }
     let mut warnings = BTreeMap::new();
-    for (name, path) in targets {
-        let Some(shared) = directories.iter().find(|directory| share_disk(&path, directory)) else {
+    for (name, path, backup) in targets {
+        // On the other nodes, `path` may be an empty mount point on the system disk.
+        let Some(shared) = directories.iter().find(|directory| share_disk(&backup, directory)) else {
             continue;
         };
         let message = format!(

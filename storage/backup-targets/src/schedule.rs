@@ -9,14 +9,19 @@ use stead_cron::Calendar;
 use stead_event::Timestamp;
 use stead_metrics::prometheus_client::metrics::family::Family;
 use stead_metrics::prometheus_client::metrics::gauge::Gauge;
-use stead_module::Failure;
 use stead_module::health::{self, Check};
 use stead_module::jobs::{self, Jobs};
+use stead_module::roles::Role;
 use stead_module::text::moment;
+use stead_module::{Failure, Host};
 
 const TICK: Duration = Duration::from_secs(5);
 const CHECK_SECONDS: u64 = 6 * 3600;
 const RETRY_SECONDS: u64 = 15 * 60;
+/// An interrupted backup restarts at once, but only this often, in case the backup itself crashes the nodes.
+const IMMEDIATE_RESTARTS: u32 = 2;
+/// The interval between checks for a job that another request or node has started.
+const BUSY_POLL: Duration = Duration::from_secs(1);
 /// A test restore downloads everything.
 const TEST_RETRY_SECONDS: u64 = 24 * 3600;
 const JOBS: [(Job, &str); 3] =
@@ -49,6 +54,11 @@ impl Target {
             // Every backup includes a spot check.
             Job::Check => (state.succeeded.max(Some(backed_up?)), (CHECK_SECONDS, &plain), RETRY_SECONDS),
         };
+
+        // A running backup is due too. `run_job` waits for it, and starts again only if it ends without an outcome.
+        let is_unfinished = job == Job::Backup && (1..=IMMEDIATE_RESTARTS).contains(&self.unfinished_backups);
+        let retry = if is_unfinished { 0 } else { retry };
+
         let mut listed = jobs::Job::new(kind, name, timing, state.started, now);
         let earliest = listed.next_run?.min(plain.next_run(retry, state.started, now));
         listed.next_run = (!self.paused).then(|| timing.1.next_run(timing.0, since, now).max(earliest));
@@ -57,7 +67,7 @@ impl Target {
     }
 
     /// The most important job that is due.
-    fn due(&self, now: Timestamp) -> Option<Job> {
+    pub fn due(&self, now: Timestamp) -> Option<Job> {
         let is_due = |kind: &(Job, &str)| self.scheduled("", *kind, now).is_some_and(|job| job.is_due(now));
         KINDS.into_iter().find(is_due).map(|(job, _)| job)
     }
@@ -66,8 +76,8 @@ impl Target {
         self.job(job).outcome.is_some_and(|outcome| outcome.damaged)
     }
 
-    /// The target's health check.
-    pub fn health(&self, name: &str, now: Timestamp) -> Check {
+    /// The target's health check. `waiting` is the reason why no node can run its jobs.
+    pub fn health(&self, name: &str, waiting: Option<Failure>, now: Timestamp) -> Check {
         let (check, backup) = (format!("backup-{name}"), self.job(Job::Backup));
         let create = format!("run `stead backup create --target {name}`");
         let outcomes = || JOBS.into_iter().filter_map(|(job, label)| Some((label, self.job(job).outcome?)));
@@ -79,6 +89,8 @@ impl Target {
                 format!("backups to {name} are paused, because this cluster was restored"),
                 format!("if the original cluster is gone, run `stead backup target set {name} --resume`"),
             )
+        } else if let Some(waiting) = waiting {
+            (format!("{}; {last}", waiting.message), waiting.next)
         } else if let Some((label, error)) =
             outcomes().find_map(|(label, outcome)| Some((label, outcome.error?)))
         {
@@ -141,7 +153,7 @@ pub fn start(backups: &Arc<Backups>) {
         let mut disk_warnings = checked.disk_warnings.lock().clone();
         let checks = targets
             .iter()
-            .map(|(name, target)| target.health(name, now))
+            .map(|(name, target)| target.health(name, checked.waiting(name), now))
             .chain(checked.hosting.health())
             .map(|check| (TARGET_FAILED.code, check));
         let advice = targets.iter().filter_map(|(name, _)| disk_warnings.remove(name));
@@ -170,6 +182,7 @@ impl Backups {
                     paused: true,
                     new_kit: false,
                     owner: None,
+                    node: None,
                 };
                 self.append(&own_caller(), &subject("target", &name), Some(target.changed.0), &event).await?;
             }
@@ -191,6 +204,7 @@ impl Jobs for Backups {
                 if kind.0 == Job::Backup {
                     job.keeps = Some(target.holds.describe(&target.schedule.rule(), self.host.context()));
                 }
+                job.error = self.waiting(&name).map(|waiting| waiting.message).or(job.error);
                 jobs.push(job);
             }
         }
@@ -198,9 +212,13 @@ impl Jobs for Backups {
     }
 
     async fn run_job(self: Arc<Self>, listed: &jobs::Job) -> Result<(), Failure> {
-        if self.running_jobs().await.contains(&listed.name) {
-            return Ok(());
+        // Returning instead would add the runner's backoff to the failover, if that job's node dies.
+        while self.running_jobs().await.contains(&listed.name) {
+            tokio::time::sleep(BUSY_POLL).await;
         }
+
+        // This node may not have applied that job's outcome yet.
+        self.host.state().read(&own_caller()).await?;
         let due = self.target(&listed.name)?.0.due(self.host.context().now());
         match due {
             Some(job) => self.run(&listed.name, job, Arc::new(drop)).await.map(drop),
@@ -211,22 +229,23 @@ impl Jobs for Backups {
     fn concurrency(&self) -> usize {
         crate::service::MAX_ENTRIES
     }
+
+    fn role(&self, _host: &Host, job: &jobs::Job) -> Role {
+        self.target_role(&job.name)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::{Outcome, Schedule};
+    use crate::state::{JobRan, Outcome, Schedule};
 
-    #[test]
-    fn jobs_follow_their_intervals_and_survive_wrong_clocks() {
-        let hours = |hours: i64| Timestamp::from_micros(1_800_000_000_000_000).plus_secs(hours * 3600);
-        let done = |at| JobState {
-            started: Some(hours(at)),
-            succeeded: Some(hours(at)),
-            outcome: Some(Outcome::default()),
-        };
-        let mut target = Target {
+    fn hours(hours: i64) -> Timestamp {
+        Timestamp::from_micros(1_800_000_000_000_000).plus_secs(hours * 3600)
+    }
+
+    fn new_target() -> Target {
+        Target {
             sealed: String::new(),
             schedule: Schedule::default(),
             changed: (1, hours(0)),
@@ -239,7 +258,33 @@ mod tests {
             damaged: false,
             old_kits: Vec::new(),
             holds: Default::default(),
+            node: None,
+            unfinished_backups: 0,
+        }
+    }
+
+    #[test]
+    fn an_interrupted_backup_restarts_at_once_but_not_forever() {
+        let mut target = new_target();
+        let mut is_due_after = |outcome: Option<Outcome>| {
+            target.record(JobRan { job: Job::Backup, outcome, node: None }, hours(0));
+            target.due(hours(0).plus_secs(1)).is_some()
         };
+
+        assert!(is_due_after(None));
+        assert!(!is_due_after(Some(Outcome { error: Some("full".into()), ..Outcome::default() })));
+        assert_eq!([None, None, None].map(is_due_after), [true, true, false]);
+        assert_eq!(target.due(hours(1)), Some(Job::Backup));
+    }
+
+    #[test]
+    fn jobs_follow_their_intervals_and_survive_wrong_clocks() {
+        let done = |at| JobState {
+            started: Some(hours(at)),
+            succeeded: Some(hours(at)),
+            outcome: Some(Outcome::default()),
+        };
+        let mut target = new_target();
         assert_eq!(target.due(hours(0)), Some(Job::Backup));
         target.jobs.insert(Job::Backup, done(0));
         assert_eq!(target.due(hours(1)), Some(Job::Test));
@@ -248,8 +293,8 @@ mod tests {
             [2, 6, 24, -48].map(|at| target.due(hours(at))),
             [None, Some(Job::Check), Some(Job::Backup), Some(Job::Test)]
         );
-        assert!(target.health("a", hours(48)).next.is_empty());
-        assert!(target.health("a", hours(50)).message.contains("overdue"));
+        assert!(target.health("a", None, hours(48)).next.is_empty());
+        assert!(target.health("a", None, hours(50)).message.contains("overdue"));
         target.paused = true;
         assert_eq!(target.due(hours(24)), None);
     }

@@ -33,6 +33,8 @@ pub struct Backups {
     pub running: Mutex<BTreeSet<String>>,
     /// The warnings about targets on a data disk, by target name.
     pub disk_warnings: Mutex<BTreeMap<String, health::Check>>,
+    /// The scheduled targets that no online node can run, each with the reason.
+    pub waiting: Mutex<BTreeMap<String, Failure>>,
     /// Targets that were last changed by this log position belong to the cluster that this one was restored from.
     pub restored_at: Position,
 }
@@ -66,6 +68,7 @@ impl Backups {
             hosting: Hosting::new(host, host.settings::<crate::Settings>()?.directory),
             running: Mutex::default(),
             disk_warnings: Mutex::default(),
+            waiting: Mutex::default(),
             restoring: Default::default(),
             browsed: Default::default(),
             restored_at: stead_module::stores::restored_at(host.data()),
@@ -85,6 +88,9 @@ impl Backups {
         );
         host.spawn("friends", backups.clone().host_friends());
         host.spawn("backup-disks", backups.clone().watch_disks());
+        let provider = backups.clone();
+        host.offer_roles(move || provider.friend_roles());
+        crate::placement::start(&backups);
         crate::schedule::start(&backups);
         let registry = host.registry().clone();
         host.health_check(move || {
@@ -241,20 +247,33 @@ impl Backups {
             let is_renewed = matches!((&old.1, &kit.1), (Destination::Friend(old), Destination::Friend(new)) if old.token != new.token);
             target.last_snapshot > 0 && old.1.to_string() != kit.1.to_string() && !is_renewed
         };
-        if let Some((target, _)) = old.as_ref().filter(|old| has_moved(old)) {
-            let newest = match target.old_kit_of(target.last_snapshot) {
-                Some(old) => self.old_kit(old, kit)?,
-                None => kit.clone(),
-            };
+        let moved = match old.as_ref().filter(|old| has_moved(old)) {
+            Some((target, _)) => Some(self.kit_reading(target, kit, None)?),
+            None => None,
+        };
+
+        let connector = match kit.directory() {
+            Some(root) if new_kit => {
+                let directory = moved.as_ref().and_then(Kit::backup_directory);
+                self.connector_through(Some(self.choose_owner(directory.as_deref().unwrap_or(root)).await))
+            }
+            Some(_) if resume => self.connector(name).await?,
+            // A new schedule uses no storage, so it works while the owner is offline.
+            _ => self.connector_through(None),
+        };
+
+        if let Some(newest) = &moved {
+            let found =
+                async { newest.require_snapshot(&*connector.connect(newest, Purpose::Use).await?).await };
             let next = "correct the address or copy the backup there; to start over, add a new target";
-            newest.find(Purpose::Use, &context.tasks).await.map_err(|failure| failure.next(next))?;
+            found.await.map_err(|failure| failure.next(next))?;
         }
         if new_kit && let Destination::Storage(location) = &kit.1 {
             if let stead_location::Location::Dir { path } = location {
                 stead_node::backup::check_separate(path, self.host.data())?;
             }
             let tested = async {
-                let storage = kit.connect(Purpose::Create, &context.tasks).await?;
+                let storage = connector.connect(kit, Purpose::Create).await?;
                 stead_remote::probe(&*storage, stead_remote::PROBE_PACK_BYTES, &context.rng)
                     .await
                     .map_err(|error| kit.failure(error))
@@ -266,7 +285,8 @@ impl Backups {
         let sealed = context.secrets.seal(crate::NAME, &hex::encode(bytes), &context.rng);
         let mut owner = None;
         if resume && let Some((target, _)) = &old {
-            let claimed = crate::owner::claim(&*self.connect(target, kit).await?, &context.rng).await;
+            let claimed =
+                crate::owner::claim(&*self.connect(&connector, target, kit).await?, &context.rng).await;
             let next = format!(
                 "if the address or the credentials have changed, see `stead backup target set {name} --help`"
             );
@@ -281,7 +301,7 @@ impl Backups {
         };
 
         let revision = old.map_or(0, |(target, _)| target.changed.0);
-        let event = TargetSet { sealed, schedule, paused, new_kit, owner };
+        let event = TargetSet { sealed, schedule, paused, new_kit, owner, node: connector.holder };
         let (subject, mut transaction) = (subject("target", name), self.host.state().transaction(caller));
         transaction.expect(&subject, revision);
         if let Some(holds) = holds {
@@ -307,7 +327,7 @@ impl Backups {
 
     /// The targets with a running job, once for each reachable member that has one. A new job fences any that this misses.
     pub async fn running_jobs(&self) -> Vec<String> {
-        let responses = self.host.request_all(&BackupsRunning, PEER_TIMEOUT).await;
+        let responses = self.host.request_members(&BackupsRunning, PEER_TIMEOUT).await;
         responses.into_iter().flat_map(|(_, names)| names.unwrap_or_default()).collect()
     }
 }

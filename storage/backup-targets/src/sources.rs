@@ -1,12 +1,12 @@
 //! Offers the targets to scrub, which fetches lost blocks from them.
 
-use crate::repository::Purpose;
 use crate::service::Backups;
+use std::sync::Arc;
 use stead_module::BackupSource;
 
 impl Backups {
     /// Lists the backup of every kit. Directories come first, because downloads are slower and may cost money.
-    pub fn sources(&self) -> Vec<BackupSource> {
+    pub fn sources(self: &Arc<Self>) -> Vec<BackupSource> {
         let targets = self
             .targets()
             .inspect_err(|error| tracing::warn!(%error, "cannot list the backup targets"))
@@ -24,9 +24,10 @@ impl Backups {
 
         let mut sources = Vec::new();
         for (target, kit) in kits {
-            let tasks = self.host.tasks().clone();
+            let backups = self.clone();
+            let name = target.clone();
             let open = async move {
-                let repository = kit.read(Purpose::Use, &tasks).await;
+                let repository = backups.connector(&name).await?.read(&kit).await;
                 repository.map(|repository| repository.blocks().clone())
             };
             sources.push(BackupSource { target, open: Box::pin(open) });

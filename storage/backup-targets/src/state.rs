@@ -123,6 +123,16 @@ pub struct Target {
     /// The longer schedules that are still in force.
     #[serde(default, skip_serializing_if = "Holds::is_empty")]
     pub holds: Holds<Rule>,
+    /// The node that last had the target's directory. It may have left the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<NodeId>,
+    /// The number of backups that have started since one last finished, with or without an error.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub unfinished_backups: u32,
+}
+
+fn is_zero(count: &u32) -> bool {
+    *count == 0
 }
 
 /// A replaced kit, with the state of its target at that time.
@@ -164,6 +174,9 @@ pub struct TargetSet {
     pub new_kit: bool,
     /// Set when the backup is taken over.
     pub owner: Option<String>,
+    /// The node that has the directory, if the change has used it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<NodeId>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -188,6 +201,9 @@ stead_module::events! {
 pub struct JobRan {
     pub job: Job,
     pub outcome: Option<Outcome>,
+    /// At the start of a job: the node that has the target's directory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<NodeId>,
 }
 
 impl EventKind for TargetSet {
@@ -227,13 +243,16 @@ pub fn schema() -> Schema {
     Schema::new(1)
         .on::<CalendarSet>(|_, _| Ok(()))
         .on::<TargetSet>(|tables, event| {
-            let (name, TargetSet { sealed, schedule, paused, new_kit, owner }) =
-                (name_of(&event.subject), event.data);
+            let name = name_of(&event.subject);
+            let TargetSet { sealed, schedule, paused, new_kit, owner, node } = event.data;
             let old = tables.get(&TARGETS, name)?;
             let kit_printed = !new_kit && old.as_ref().is_some_and(|old| old.kit_printed);
             let taken_over = owner.is_some() || old.as_ref().is_some_and(|old| old.taken_over);
             let owner = owner.or_else(|| Some(old.as_ref()?.owner.clone())).unwrap_or_default();
             let holds = old.as_ref().map(|old| old.holds.clone()).unwrap_or_default();
+            // A new kit has a new address, which the previous node may lack.
+            let node = node.or_else(|| old.as_ref().filter(|_| !new_kit)?.node.clone());
+            let unfinished_backups = old.as_ref().map_or(0, |old| old.unfinished_backups);
             let (jobs, last_snapshot, damaged, old_kits) =
                 old.map(|old| (old.jobs, old.last_snapshot, old.damaged, old.old_kits)).unwrap_or_default();
             let changed = (event.position, event.at);
@@ -253,6 +272,8 @@ pub fn schema() -> Schema {
                     damaged,
                     old_kits,
                     holds,
+                    node,
+                    unfinished_backups,
                 },
             )
         })
@@ -298,7 +319,13 @@ impl Target {
         self.jobs = BTreeMap::from([(Job::Backup, backup)]);
     }
 
-    fn record(&mut self, JobRan { job, outcome }: JobRan, at: Timestamp) {
+    pub fn record(&mut self, JobRan { job, outcome, node }: JobRan, at: Timestamp) {
+        self.node = node.or(self.node.take());
+        if job == Job::Backup {
+            self.unfinished_backups =
+                if outcome.is_some() { 0 } else { self.unfinished_backups.saturating_add(1) };
+        }
+
         let state = self.jobs.entry(job).or_default();
         let Some(outcome) = outcome else {
             state.started = Some(at);

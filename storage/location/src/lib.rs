@@ -15,7 +15,7 @@ use stead_runtime::Tasks;
 use stead_store_ceph::{CephStorage, Options};
 use stead_store_opendal::{OpendalStorage, Server};
 
-/// A storage location. Files and directories must have the same path on every node.
+/// A storage location. Files and directories must have the same path on every node that uses them.
 #[derive(Clone, PartialEq, Serialize, Deserialize, JsonSchema, Subcommand)]
 #[serde(tag = "type", rename_all = "lowercase", deny_unknown_fields)]
 pub enum Location {
@@ -35,7 +35,7 @@ pub enum Location {
         #[arg(long, value_name = "FILE")]
         keyring: Option<PathBuf>,
     },
-    /// A directory that every node has mounted
+    /// A directory; for a store, every node must mount it
     #[command(
         visible_alias = "directory",
         after_help = "Example:\n  stead store add nas dir --path /mnt/nas"

@@ -16,8 +16,8 @@ use serde_json::json;
 use source::NodeSource;
 use std::num::NonZeroUsize;
 use std::path::Path;
-use stead_backup::{Repository, Totals, Verification};
-use stead_backup_targets::cli::{self, Report};
+use stead_backup::{Repository, Totals};
+use stead_backup_targets::cli::{self, Report, Verified};
 use stead_backup_targets::{only_target, or_only_target};
 use stead_cli::calendar::RetentionArgs;
 use stead_client::wire;
@@ -43,8 +43,7 @@ pub(super) async fn run(global: &Global, mut command: BackupCommand) -> Result<u
         BackupCommand::Create { dir: Some(dir), new, .. } => create(global, &dir, new).await,
         BackupCommand::Create { target, .. } => cli::create(global, &target.unwrap_or_default()).await,
         BackupCommand::Verify { source, snapshot } => {
-            let repository = source.open(global).await?;
-            block_in_place(|| verify(global, &repository, snapshot))
+            report_verification(global, source.verify(global, snapshot).await?)
         }
         BackupCommand::Restore(args) => restoring::run(global, args).await,
         BackupCommand::RestoreFiles(args) => args.run(global).await,
@@ -122,15 +121,10 @@ async fn create(global: &Global, dir: &Path, is_new: bool) -> Result<(), Failure
     complete
 }
 
-fn verify(global: &Global, repository: &Repository, only: Option<u64>) -> Result<(), Failure> {
-    // A backup without a snapshot must not pass.
-    repository.latest()?;
-    let numbers = only.map_or_else(|| repository.numbers(), |number| Ok(vec![number]))?;
-    let progress = spinner("verifying", global);
-    let mut verification = Verification::new(repository, &progress);
-    let reports = Report::all(repository, numbers, |snapshot| verification.check(snapshot))?;
-    let checked = verification.checked;
-    drop(progress);
+fn report_verification(global: &Global, verified: Verified) -> Result<(), Failure> {
+    let checked = Totals { blocks: verified.blocks, bytes: verified.bytes };
+    let reports = verified.snapshots;
+
     let failed = reports.iter().filter(|report| !report.complete).count() as u64;
     if global.json {
         output::json(&json!({ "ok": failed == 0, "checked": checked, "snapshots": reports }));

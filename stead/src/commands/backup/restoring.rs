@@ -39,11 +39,7 @@ fn ask_whether_drill() -> Result<bool, Failure> {
 
 async fn cluster(global: &Global, args: &BackupRestore) -> Result<(), Failure> {
     let (data, source) = (local_directory(global)?, &args.source);
-    if source.target.is_some() {
-        let next = "add --only KIND/NAME or --bucket NAME; to restore the whole cluster, use --kit FILE and an empty --data directory";
-        return Err(Failure::usage("--target restores single resources into the running cluster").next(next));
-    }
-    let repository = source.open(global).await?;
+    let repository = source.open().await?;
     if let Some(dir) = &source.dir {
         check_separate(&data, dir)?;
         args.disks.iter().try_for_each(|disk| check_separate(disk.as_ref(), dir))?;

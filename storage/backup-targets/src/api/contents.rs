@@ -6,7 +6,6 @@ use crate::bucket::files::{FilesRestored, RestoreFiles};
 use crate::bucket::older::Search;
 use crate::cli::Report;
 use crate::jobs::THREADS;
-use crate::repository::Purpose;
 use crate::restore::Job;
 use crate::service::Backups;
 use schemars::JsonSchema;
@@ -124,10 +123,12 @@ async fn snapshots(
 }
 
 async fn list_snapshots(backups: &Backups, name: &str) -> Result<Vec<Report>> {
+    let connector = backups.connector(name).await.map_err(error)?;
     let mut reports = Vec::new();
     for (kit, last) in backups.kits_with_snapshots(name).map_err(error)? {
-        let repository = kit.read(Purpose::Use, backups.host.tasks()).await.map_err(error)?;
-        let listed = THREADS.run(move || Report::list(&repository)).await.map_err(error)?;
+        let repository = connector.read(&kit).await.map_err(error)?;
+        // Jobs can occupy all of `THREADS` for hours.
+        let listed = stead_runtime::blocking(move || Report::list(&repository)).await.map_err(error)?;
         // A job that the replacement interrupted may have used a number of the next kit.
         reports.extend(listed.into_iter().filter(|report| report.number() <= last));
     }

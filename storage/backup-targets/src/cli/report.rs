@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use stead_backup::{BackupError, Missing, Repository, Snapshot, Totals};
+use stead_backup::{BackupError, Missing, Repository, Snapshot, Totals, Verification};
 use stead_cli::Global;
 use stead_cli::output::{self, Align, Table, count, moment, size};
 use stead_event::{Position, Timestamp};
@@ -47,7 +47,7 @@ impl Report {
     }
 
     /// Checks each snapshot. Damage to one does not hide the others.
-    pub fn all(
+    fn all(
         repository: &Repository,
         numbers: Vec<u64>,
         mut check: impl FnMut(&Snapshot) -> Result<Missing, BackupError>,
@@ -95,6 +95,43 @@ impl Report {
         }
         self.print(action);
         output::line(format_args!("copied {}, {}", count(copied.blocks, "block"), size(copied.bytes)));
+    }
+}
+
+/// The result of reading snapshots and checking every hash.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "BackupVerified")]
+pub struct Verified {
+    /// The number of blocks that were read.
+    pub blocks: u64,
+    /// Their size.
+    pub bytes: u64,
+    /// The state of each snapshot.
+    pub snapshots: Vec<Report>,
+}
+
+impl Verified {
+    /// Verifies the snapshot `only`, or else all up to number `last`. `progress` gets the bytes so far. Blocking.
+    pub(crate) fn add(
+        &mut self,
+        repository: &Repository,
+        only: Option<u64>,
+        last: u64,
+        progress: &dyn Fn(u64),
+    ) -> Result<(), BackupError> {
+        // A backup without a snapshot must not pass.
+        repository.latest()?;
+        let mut numbers = only.map_or_else(|| repository.numbers(), |number| Ok(vec![number]))?;
+        numbers.retain(|number| *number <= last);
+
+        let earlier = self.bytes;
+        let report = |totals: Totals| progress(earlier + totals.bytes);
+        let mut verification = Verification::new(repository, &report);
+        self.snapshots.extend(Report::all(repository, numbers, |snapshot| verification.check(snapshot))?);
+
+        self.blocks += verification.checked.blocks;
+        self.bytes += verification.checked.bytes;
+        Ok(())
     }
 }
 

@@ -9,6 +9,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_cluster::{GuestHandler, GuestStream, Relay, Ticket};
+use stead_module::roles::{Fit, Role};
 use stead_module::stores::MESH_PORT_FILE;
 use stead_module::{Failure, codes};
 use stead_remote::timeout_for;
@@ -28,6 +29,21 @@ impl Backups {
             .unwrap_or_default();
         grants.retain(|(_, grant)| grant.node == self.host.context().node);
         grants
+    }
+
+    /// The hosting of each friend. It cannot move, so `stead cluster can-lose` lists it for its node.
+    pub fn friend_roles(&self) -> Vec<Role> {
+        let describe = |(name, grant): (String, Grant)| {
+            let role = Role::new(format!("backups of friend {name}"));
+            match grant.node == self.host.context().node {
+                true => role.held(true),
+                false => role.limit(Fit::Unable, "it does not have the friend's files"),
+            }
+        };
+
+        // `own_grants` logs this error.
+        let grants = self.grants().unwrap_or_default().into_iter();
+        grants.filter(|(_, grant)| grant.expires.is_none()).map(describe).collect()
     }
 
     pub async fn friend_usage(&self, name: &str) -> Option<u64> {
