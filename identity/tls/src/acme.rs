@@ -11,13 +11,15 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Instant;
 use stead_acme::{AcmeError, Directory, DnsHook, Issued};
-use stead_module::Election;
-use stead_module::Failure;
 use stead_module::addresses::ClusterSettings;
+use stead_module::roles::{Election, Fit, Role};
 use stead_module::settings::Watch;
+use stead_module::{Failure, Host};
 use stead_net::tls::Certificate;
 use stead_runtime::scaled;
 use tokio::sync::Mutex;
+
+const ROLE: &str = "certificate renewal";
 
 stead_module::requests! {
     TlsOrderStatus -> OrderStatus;
@@ -47,11 +49,7 @@ pub(crate) struct Renewer {
 impl Renewer {
     pub fn start(manager: Arc<Manager>) -> Result<Arc<Self>, Failure> {
         let host = manager.host.clone();
-        let renewer = Arc::new(Self {
-            manager,
-            election: Election::new("certificate renewal"),
-            backoff: Mutex::default(),
-        });
+        let renewer = Arc::new(Self { manager, election: Election::new(ROLE), backoff: Mutex::default() });
         host.handle(&renewer, |this, TlsOrderStatus| {
             std::future::ready(Ok(OrderStatus {
                 can_order: AcmeSettings::resolve(&this.manager.host)
@@ -59,6 +57,10 @@ impl Renewer {
                 ordering: this.backoff.try_lock().is_err(),
             }))
         });
+
+        let offered = host.clone();
+        host.offer_roles(move || Vec::from_iter(role(&offered)));
+
         let (registry, renewals) =
             (host.registry().clone(), renewer.clone().run(host.watch_settings()?, host.watch_settings()?));
         host.spawn("acme", async move {
@@ -228,6 +230,15 @@ impl Renewer {
         store.put(ACCOUNT, store.seal(String::new(), &account, Some(directory.url.clone())), None).await?;
         order(account).await.map_err(failed)
     }
+}
+
+/// `None` unless ACME is in use. The renewal loop logs unreadable settings.
+fn role(host: &Host) -> Option<Role> {
+    let settings = AcmeSettings::resolve(host).ok().filter(|settings| !settings.domains.is_empty())?;
+    Some(match settings.can_order() {
+        true => Role::new(ROLE),
+        false => Role::new(ROLE).limit(Fit::Unable, "it has no acme.dns_hook"),
+    })
 }
 
 fn failed(reason: impl ToString) -> Failure {

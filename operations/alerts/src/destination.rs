@@ -10,12 +10,13 @@ use lettre::{AsyncSmtpTransport, AsyncTransport, Tokio1Executor};
 use percent_encoding::percent_decode_str;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
 use std::time::Duration;
 use stead_net::client::{Endpoint, HttpClient, TcpEndpoint};
 use stead_runtime::Tasks;
 use url::{Position, Url};
 
-const TIMEOUT: Duration = Duration::from_secs(15);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_URL_BYTES: usize = 2048;
 const MAX_RECIPIENTS: usize = 20;
 /// ntfy treats a body of 4 KiB as an attachment.
@@ -47,6 +48,23 @@ impl Destination {
     pub fn redacted(&self) -> String {
         let origin = |url: Url| format!("{}://{}", url.scheme(), authority(&url));
         self.url().map(origin).unwrap_or_default()
+    }
+
+    /// The receiver's port, if its address means the machine that sends.
+    pub fn loopback_port(&self) -> Option<u16> {
+        let url = self.url().ok()?;
+        let host = url.host_str()?.trim_matches(['[', ']']).to_ascii_lowercase();
+        let is_loopback = match host.parse::<IpAddr>() {
+            Ok(address) => address.to_canonical().is_loopback(),
+            Err(_) => host == "localhost" || host.ends_with(".localhost"),
+        };
+
+        let smtp_port = match (url.scheme(), url.query()) {
+            ("smtps", _) => 465,
+            (_, None) => 587,
+            (_, Some(_)) => 25,
+        };
+        is_loopback.then(|| url.port_or_known_default().unwrap_or(smtp_port))
     }
 
     fn url(&self) -> Result<Url, String> {

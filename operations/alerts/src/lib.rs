@@ -9,6 +9,7 @@ mod cli;
 mod destination;
 mod ledger;
 mod message;
+mod placement;
 mod receivers;
 mod resource;
 mod sender;

@@ -1,11 +1,11 @@
 //! The text and JSON of a notification.
 
 use crate::ledger::{Alert, Severity, Status};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use stead_cli::output::escape_line;
 
 /// Also the body of a webhook request.
-#[derive(Serialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Message {
     /// One line without control characters.
     pub title: String,

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
-use stead_module::Election;
+use stead_module::roles::Election;
 use stead_runtime::Backoff;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -34,6 +34,7 @@ pub(crate) async fn run(alerts: Arc<Alerts>) {
             poll(&alerts, &election, &mut sender, &receivers).await;
             alerts.in_round.store(false, Ordering::SeqCst);
         }
+        alerts.is_sender.store(sender.is_some(), Ordering::Relaxed);
         *alerts.errors.lock() = sender.as_ref().map(Sender::errors).unwrap_or_default();
         if receivers.is_empty() {
             context.tail.wait_past(&context.tenant, position).await;
@@ -60,8 +61,11 @@ async fn poll(alerts: &Alerts, election: &Election, sender: &mut Option<Sender>,
     if sender.is_none() && peers().any(|(_, report)| report.in_round) {
         return;
     }
+
+    // A successor continues from its predecessor's last poll, so that the takeover does not delay the alert about it.
+    let last_poll = alerts.outranked.lock().filter(|at| at.elapsed() < 3 * TAKEOVER_TIMEOUT);
     let sender = sender.get_or_insert_with(|| Sender {
-        started: context.clock.instant(),
+        started: last_poll.unwrap_or_else(|| context.clock.instant()),
         tracker: Tracker::default(),
         retries: BTreeMap::new(),
     });

@@ -55,6 +55,8 @@ pub(crate) struct Alerts {
     pub outranked: Mutex<Option<Instant>>,
     /// Whether this node may be delivering notifications right now.
     pub in_round: AtomicBool,
+    /// Whether this node polls the members and sends the notifications.
+    pub is_sender: AtomicBool,
     /// The last delivery error of each failing receiver.
     pub errors: Mutex<BTreeMap<String, String>>,
     sent: Counter,
@@ -78,6 +80,7 @@ impl Alerts {
             state: state.into(),
             outranked: Mutex::default(),
             in_round: AtomicBool::default(),
+            is_sender: AtomicBool::default(),
             errors: Mutex::default(),
             sent: Counter::default(),
             failed: Counter::default(),
@@ -89,6 +92,7 @@ impl Alerts {
         let checked = alerts.clone();
         host.handle(&alerts, Self::handle_sync);
         host.handle(&alerts, Self::handle_reload);
+        alerts.offer_roles();
         host.health_check(move || checked.checks());
         host.provide(alerts.clone());
         alerts
@@ -197,7 +201,7 @@ impl Alerts {
     }
 
     pub async fn send(&self, receiver: &Receiver, message: &Message) -> Result<(), String> {
-        let result = receiver.destination(&self.host)?.send(message, self.host.tasks()).await;
+        let result = self.deliver(receiver, message).await;
         if result.is_ok() { &self.sent } else { &self.failed }.inc();
         result
     }

@@ -18,6 +18,8 @@ const PEERS: &str = "peers";
 /// A check that has disappeared may only be waiting for its first result, so it resolves this much more slowly.
 const ABSENT_FACTOR: u32 = 4;
 const FLAP_WINDOW: Duration = Duration::from_secs(3600);
+/// After a longer gap between two rounds, a member's outage counts as having begun this long before the second.
+const MAX_GAP: Duration = Duration::from_secs(10);
 const MAX_DOUBLINGS: u32 = 5;
 const MAX_MESSAGE_BYTES: usize = 1000;
 
@@ -165,18 +167,23 @@ pub(crate) struct Tracker {
     waiting: BTreeMap<String, (Change, Duration)>,
     /// The number of recent recoveries of each check, and the time of the last.
     flaps: BTreeMap<String, (u32, Duration)>,
+    /// The members that are offline, and when each was last seen.
+    outages: BTreeMap<NodeId, Duration>,
+    previous_round: Duration,
 }
 
 impl Tracker {
     pub fn update(&mut self, ledger: &mut Ledger, round: &Round, settings: &Settings) {
+        self.record_outages(round);
+
         let failing = round.members.iter().flat_map(Member::failures).map(|check| &check.name);
         let names: BTreeSet<_> = failing.chain(ledger.firing().map(|alert| &alert.check)).cloned().collect();
         let waiting = std::mem::take(&mut self.waiting);
         self.flaps.retain(|name, (_, last)| names.contains(name) || round.elapsed - *last < FLAP_WINDOW);
         for name in names {
             let previous = ledger.0.get(&name);
-            let Some((change, mut entry)) = round.change(&name, previous.filter(|entry| entry.is_firing()))
-            else {
+            let active = previous.filter(|entry| entry.is_firing());
+            let Some((change, mut entry)) = round.change(&name, active) else {
                 continue;
             };
             let flaps = self.flaps.get(&name).map_or(0, |(count, _)| *count);
@@ -189,7 +196,9 @@ impl Tracker {
             };
             let since = waiting.get(&name).filter(|(waiting, _)| *waiting == change);
             let since = since.map_or(round.elapsed, |(_, since)| *since);
-            if round.elapsed - since < delay {
+            // The check notices an outage only after an election and several polls, which count towards the delay.
+            let outage = self.first_new_outage(active).filter(|_| name == NODES && change == Change::Worse);
+            if round.elapsed - outage.map_or(since, |outage| outage.min(since)) < delay {
                 self.waiting.insert(name, (change, since));
                 continue;
             }
@@ -199,5 +208,21 @@ impl Tracker {
             entry.revision = previous.map_or(1, |previous| previous.revision + 1);
             ledger.0.insert(name, entry);
         }
+    }
+
+    fn record_outages(&mut self, round: &Round) {
+        let last_seen = self.previous_round.max(round.elapsed.saturating_sub(MAX_GAP));
+        let known = std::mem::take(&mut self.outages);
+
+        for member in round.members.iter().filter(|member| member.offline) {
+            self.outages.insert(member.id.clone(), known.get(&member.id).copied().unwrap_or(last_seen));
+        }
+        self.previous_round = round.elapsed;
+    }
+
+    /// The start of the longest outage that the active alert does not cover.
+    fn first_new_outage(&self, active: Option<&Entry>) -> Option<Duration> {
+        let is_new = |id: &NodeId| active.is_none_or(|entry| !entry.affected.contains(id));
+        self.outages.iter().filter(|(id, _)| is_new(id)).map(|(_, since)| *since).min()
     }
 }

@@ -8,6 +8,7 @@ import pathlib
 import re
 import ssl
 import subprocess
+import sys
 import threading
 import time
 import urllib.request
@@ -20,6 +21,16 @@ from servers import certificate, free_port, running
 
 QUIET = '[alerts]\nmin_free_percent = 0\nignore = ["replication"]\nrecovery_seconds = 6\n'
 FAST = QUIET + "delay_seconds = 2\n"
+RECEIVER = """
+import http.server, sys
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        with open(sys.argv[1], "ab") as log:
+            log.write(self.rfile.read(int(self.headers["content-length"])))
+        self.send_response(204)
+        self.end_headers()
+http.server.HTTPServer(("127.0.0.1", 8080), Handler).serve_forever()
+"""
 
 
 class Webhook(http.server.ThreadingHTTPServer):
@@ -82,7 +93,7 @@ def test_killing_the_sender_and_the_leader_alerts_once_each(cluster, hook):
     wait_recorded(others, "keys")
 
     sender.kill()
-    assert hook.expect("nodes", "firing", limit=60)["nodes"] == name
+    assert hook.expect("nodes", "firing", limit=30)["nodes"] == name
     hook.expect("keys", "firing")  # Silence is not recovery.
     secret.chmod(0o600)
     sender.start()
@@ -92,7 +103,33 @@ def test_killing_the_sender_and_the_leader_alerts_once_each(cluster, hook):
         wait_recorded(cluster.nodes, check)
 
     cluster.leader().kill()
-    hook.expect("nodes", "firing", "resolved", "firing", limit=60)
+    hook.expect("nodes", "firing", "resolved", "firing", limit=30)
+
+
+def test_a_receiver_on_one_machine_is_reached_through_its_node(hosts, tmp_path):
+    hosts.settings = FAST
+    sender, other, owner = by_id(hosts.of(3))
+    (tmp_path / "receiver.py").write_text(RECEIVER)
+    log = tmp_path / "received"
+
+    def stops():
+        losses = sender.json("cluster", "can-lose")["losses"]
+        return {loss["ids"][0]: [role["name"] for role in loss["stops"]] for loss in losses if loss["stops"]}
+
+    assert "alerts" not in [role["name"] for role in sender.json("cluster", "can-lose")["roles"]]
+    with subprocess.Popen([*owner.prefix, sys.executable, tmp_path / "receiver.py", log]) as receiver:
+        try:
+            owner.run("alert", "add", "ops", "--webhook", "http://localhost:8080")
+            wait_for(lambda: stops() == {owner.status()["node"]: ["alerts to ops"]})
+            (role,) = (role for role in sender.json("cluster", "can-lose")["roles"] if role["name"] == "alerts")
+            assert len(role["standby"]) == 2
+
+            sender.run("alert", "test")
+            other.kill()
+            wait_for(lambda: '"check":"nodes"' in log.read_text(), 30)
+        finally:
+            receiver.terminate()
+    assert sender.run("alert", "test", check=False).returncode
 
 
 @pytest.mark.parametrize("crash", [True, pytest.param(False, marks=pytest.mark.full)])

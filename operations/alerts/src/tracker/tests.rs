@@ -106,6 +106,21 @@ fn each_further_offline_node_alerts_unless_ignored() {
 }
 
 #[test]
+fn the_delay_of_an_offline_node_counts_from_its_last_response() {
+    let mut cluster = Cluster::default();
+    assert_eq!(cluster.run("nodes", "ooo", 100), NONE);
+
+    // A restart, which the check reports for longer than it lasts.
+    assert_eq!(cluster.run("nodes", "oox", 5), NONE);
+    assert_eq!(cluster.run("nodes", "wwx", 7), NONE);
+    assert_eq!(cluster.run("nodes", "wwo", 6), NONE);
+    assert_eq!(cluster.run("nodes", "ooo", 100), NONE);
+
+    assert_eq!(cluster.run("nodes", "oox", 12), NONE);
+    assert_eq!(cluster.run("nodes", "wwx", 3), ["Warning 2"]);
+}
+
+#[test]
 fn flapping_is_damped() {
     let mut cluster = Cluster::default();
     let cycle = |_| cluster.run("clock", "w", 30).len() + cluster.run("clock", "o", 150).len();
