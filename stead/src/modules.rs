@@ -113,7 +113,7 @@ modules! {
     stead_plan_api::PlannerModule => "lab",
     stead_mirror::MirrorModule => "mirror",
     stead_netboot::NetbootModule => "operations",
-    stead_setup::SetupModule::new(stead_engine::programs::find),
+    stead_setup::SetupModule::new(stead_engine::programs::find).sandbox(crate::service::unit::denies_executable_memory),
     stead_upgrade::UpgradeModule::new(crate::staged::build(), crate::launcher::trial()),
     stead_gateway_api::ApiModule,
     stead_gateway_web::WebModule,

@@ -97,6 +97,7 @@ impl Module for MediaModule {
     fn manifest(&self) -> Manifest {
         let programs = [engine::PROGRAMS, speaker::PROGRAMS, display::PROGRAMS].concat();
         let manifest = Manifest::new(NAME, "Shares the speakers and displays of nodes")
+            .per_machine()
             .needs_keys()
             .declare(Requirement::Root)
             .declare(Requirement::Programs(programs))

@@ -18,6 +18,7 @@ pub struct Builder {
     pub(crate) data: PathBuf,
     pub(crate) modules: Vec<Arc<dyn Module>>,
     pub(crate) enabled: BTreeSet<String>,
+    pub(crate) shares_options: bool,
     pub(crate) addresses: Addresses,
     pub(crate) relay: Option<Relay>,
     pub(crate) name: Option<String>,
@@ -34,6 +35,7 @@ impl Builder {
             data,
             modules: Vec::new(),
             enabled: BTreeSet::new(),
+            shares_options: false,
             addresses: Addresses::default(),
             relay: None,
             name: None,
@@ -54,6 +56,13 @@ impl Builder {
     /// Runs an optional module, in addition to those in the `modules.enable` setting.
     pub fn enable(mut self, name: impl Into<String>) -> Self {
         self.enabled.insert(name.into());
+        self
+    }
+
+    /// If this node founds a cluster, passes [`Self::enable`] and an unspecified [`Self::listen`] address on to the
+    /// nodes that join, through the shared settings. Use it if all nodes run the same program.
+    pub fn share_options(mut self) -> Self {
+        self.shares_options = true;
         self
     }
 

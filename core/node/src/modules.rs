@@ -3,7 +3,7 @@
 //! A module that this node's operator asked for must start, or the node does not. A module that `modules.enable`
 //! names only raises a warning if it fails: the node must run for a shared setting to be corrected.
 
-use crate::config::Live;
+use crate::config::{FounderOptions, Live};
 use crate::listen::{self, Addresses};
 use crate::{CORE, CORE_DRAIN};
 use std::collections::BTreeSet;
@@ -49,6 +49,10 @@ impl Supervisor {
         registry: &Registry,
         live: Arc<Live>,
     ) -> Result<Self, Failure> {
+        if builder.shares_options {
+            registry.provide(CORE, Arc::new(FounderOptions::new(builder, registry, &live)));
+        }
+
         let mut slots = Vec::new();
         for (module, manifest) in builder.modules.iter().zip(registry.manifests()) {
             let required = manifest.always_on

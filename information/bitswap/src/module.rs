@@ -74,7 +74,7 @@ pub struct BitswapModule;
 #[async_trait]
 impl Module for BitswapModule {
     fn manifest(&self) -> Manifest {
-        Manifest::new(NAME, "Block exchange with IPFS peers").outbound()
+        Manifest::new(NAME, "Block exchange with IPFS peers").per_machine().outbound()
             .settings::<Settings>()
             .enabled_by("ipfs.bitswap")
 .error_page(codes::Page { code: announce::FAILING, title: "IPFS announcements are failing", meaning: "No DHT peer accepts this node's records, so others cannot find its published content.", next: "check that ipfs.dht_peers are reachable DHT servers of the kind in ipfs.dht" })

@@ -8,11 +8,13 @@ mod apply;
 mod calls;
 mod cli;
 mod request;
+mod requirements;
 mod restart;
 mod services;
 mod settings;
 mod status;
 
+pub use requirements::Requirements;
 pub use restart::Restart;
 pub use settings::may_use_standard_ports;
 pub use status::has_users;
@@ -31,18 +33,28 @@ pub const LOOPBACK_ADVICE: &str = "Only this machine can connect. To serve your 
 type FindProgram = fn(&str) -> Option<PathBuf>;
 
 /// `stead setup`, `stead restart` and the console's set-up page.
-pub struct SetupModule(FindProgram);
+pub struct SetupModule {
+    find_program: FindProgram,
+    denies_executable_memory: fn() -> bool,
+}
 
 impl SetupModule {
     /// `find_program` returns the path of an installed program, so that the set-up can report missing packages.
     pub fn new(find_program: fn(&str) -> Option<PathBuf>) -> Self {
-        Self(find_program)
+        Self { find_program, denies_executable_memory: || false }
+    }
+
+    /// Sets the test of whether the node's sandbox forbids compiling code. It runs once, when the module starts.
+    #[must_use]
+    pub fn sandbox(self, denies_executable_memory: fn() -> bool) -> Self {
+        Self { denies_executable_memory, ..self }
     }
 }
 
 struct Setup {
     host: Host,
     find_program: FindProgram,
+    denies_executable_memory: bool,
 }
 
 #[async_trait]
@@ -65,7 +77,14 @@ impl Module for SetupModule {
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
         host.provide(Arc::new(Restart::default()));
-        host.provide(Arc::new(Setup { host: host.clone(), find_program: self.0 }));
+
+        let setup = Arc::new(Setup {
+            host: host.clone(),
+            find_program: self.find_program,
+            denies_executable_memory: (self.denies_executable_memory)(),
+        });
+        host.provide(setup.clone());
+        host.health_check(move || Vec::from_iter(setup.check_requirements()));
         Ok(())
     }
 }

@@ -1,11 +1,10 @@
 //! Groups optional modules into services that need no technical knowledge to choose.
 
 use crate::Setup;
+use crate::requirements::Shortfall;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
 use std::time::Duration;
-use stead_module::Requirement;
 
 const START_TIMEOUT: Duration = Duration::from_secs(15);
 const START_POLL: Duration = Duration::from_millis(100);
@@ -30,16 +29,20 @@ pub(crate) struct SetupService {
     pub description: String,
     /// Its optional modules.
     pub modules: Vec<String>,
-    /// Whether all of them are enabled.
+    /// Whether all of them are enabled on all nodes.
     pub enabled: bool,
     /// The host requirements that this node does not meet, with the remedy.
     pub problem: Option<String>,
 }
 
 impl Setup {
-    /// The services that this program has modules for. `enabled` is the `modules.enable` setting.
-    pub(crate) fn services(&self, enabled: &[String]) -> Vec<SetupService> {
+    /// The services that this program has modules for. `shared` is the shared document's `modules.enable`.
+    pub(crate) fn services(&self, shared: &[String]) -> Vec<SetupService> {
         let registry = self.host.registry();
+        // A module that only this node runs is not enabled for a cluster.
+        let is_alone = self.host.cluster().peer_ids().is_empty();
+        let is_enabled =
+            |module: &String| shared.contains(module) || (is_alone && registry.is_running(module));
         let is_optional = |name: &str| {
             let mut manifests = registry.manifests().iter();
             manifests.any(|module| module.name == name && !module.always_on)
@@ -51,8 +54,10 @@ impl Setup {
                 name: name.into(),
                 title: title.into(),
                 description: description.into(),
-                enabled: modules.iter().all(|module| enabled.contains(module) || registry.is_running(module)),
-                problem: self.unmet_requirements(&modules),
+                enabled: modules.iter().all(is_enabled),
+                problem: self.shortfall(&modules).map(|Shortfall { missing, remedy }| {
+                    format!("This node lacks {missing}. After you turn the service on, {remedy}.")
+                }),
                 modules,
             }
         });
@@ -73,32 +78,5 @@ impl Setup {
         stopped
             .map(|service| format!("{}: Not running yet. `stead doctor` shows the cause.", service.title))
             .collect()
-    }
-
-    fn unmet_requirements(&self, modules: &[String]) -> Option<String> {
-        let (mut needs_root, mut packages) = (false, BTreeSet::new());
-        for (module, requirement) in self.host.registry().declared::<Requirement>() {
-            match requirement {
-                _ if !modules.iter().any(|own| own == module) => {}
-                Requirement::Root => needs_root = !rustix::process::geteuid().is_root(),
-                Requirement::Programs(programs) => {
-                    let missing =
-                        programs.iter().filter(|(program, _)| (self.find_program)(program).is_none());
-                    packages.extend(missing.map(|(_, package)| *package));
-                }
-                _ => {}
-            }
-        }
-        let packages = Vec::from_iter(packages).join(", ");
-        let missing = match (needs_root, packages.is_empty()) {
-            (false, true) => return None,
-            (true, true) => "root privileges".to_owned(),
-            (false, false) => format!("these packages: {packages}"),
-            (true, false) => format!("root privileges and these packages: {packages}"),
-        };
-        Some(format!(
-            "This node lacks {missing}. To provide them, add `--enable {}` to `sudo stead service install`.",
-            modules.join(",")
-        ))
     }
 }

@@ -24,6 +24,16 @@ pub(crate) fn origin(config: &wire::Config, name: &str) -> wire::Origin {
     find(config, name).map_or(wire::Origin::Default, |setting| setting.origin)
 }
 
+pub(crate) fn document(config: &wire::Config) -> Result<DocumentMut, ApiError> {
+    config.document.parse().map_err(|_| ApiError::internal("the shared settings are not valid TOML"))
+}
+
+/// The modules that all nodes run. The effective setting also has those of this node's `stead.toml`.
+pub(crate) fn shared_modules(document: &DocumentMut) -> Vec<String> {
+    let listed = document.get("modules").and_then(|table| table.get("enable")?.as_array());
+    listed.into_iter().flatten().filter_map(|name| name.as_str()).map(str::to_owned).collect()
+}
+
 /// The new document, and a description of each change. Comments and other settings are preserved.
 pub(crate) struct Edit<'a> {
     config: &'a wire::Config,
@@ -37,12 +47,7 @@ impl<'a> Edit<'a> {
         status: &SetupStatus,
         request: &SetupRequest,
     ) -> Result<Self, ApiError> {
-        let document = config.document.parse();
-        let mut edit = Self {
-            config,
-            document: document.map_err(|_| ApiError::internal("the shared settings are not valid TOML"))?,
-            changes: Vec::new(),
-        };
+        let mut edit = Self { config, document: document(config)?, changes: Vec::new() };
         if let Some(name) = request.name.as_ref().filter(|_| request.name != status.name) {
             edit.set("cluster.name", name.as_str())?;
             edit.changes.push(format!("Name the cluster {name}"));
@@ -132,15 +137,18 @@ impl<'a> Edit<'a> {
             return Err(ApiError::invalid(format!("unknown service {unknown:.80}"))
                 .next(format!("choose from: {}", known.join(", "))));
         }
-        let services = status.services.iter();
-        for service in services.filter(|service| !service.enabled && names.contains(&service.name)) {
-            let listed = self.document.get("modules");
-            let listed = listed.and_then(|table| table.get("enable")?.as_array());
-            let mut modules: Array = listed.cloned().unwrap_or_default();
-            modules.retain(|listed| !service.modules.iter().any(|own| listed.as_str() == Some(own.as_str())));
-            modules.extend(service.modules.iter().map(String::as_str));
-            modules.fmt();
-            self.set(ENABLE, modules)?;
+
+        for service in status.services.iter().filter(|service| names.contains(&service.name)) {
+            // A module that runs because of this node's options is added too, so that all nodes run it.
+            let mut modules = shared_modules(&self.document);
+            let mut missing = service.modules.clone();
+            missing.retain(|module| !modules.contains(module));
+            if missing.is_empty() {
+                continue;
+            }
+
+            modules.extend(missing);
+            self.set(ENABLE, Array::from_iter(modules))?;
             self.changes.push(format!("Turn on {}", service.title.to_lowercase()));
         }
         Ok(())

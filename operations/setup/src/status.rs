@@ -3,7 +3,7 @@
 use crate::calls::Calls;
 use crate::request::TlsChoice;
 use crate::services::SetupService;
-use crate::settings::{self, ENABLE, LISTEN_ADDRESS};
+use crate::settings::{self, LISTEN_ADDRESS};
 use crate::{Restart, Setup};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -108,7 +108,7 @@ impl Setup {
         let (address, name) = (wanted.or(bound), text("cluster.name"));
         let public_url = text("web.url").or_else(|| text("proxy.web_url"));
         let administrators = administrators(&api)?;
-        let enabled = serde_json::from_value::<Vec<String>>(settings::value(&config, ENABLE).clone());
+        let shared = settings::shared_modules(&settings::document(&config)?);
         let others = api.node().cluster().await?.nodes.into_iter();
         Ok(SetupStatus {
             complete: !administrators.is_empty() && (name.is_some() || public_url.is_some()),
@@ -121,7 +121,7 @@ impl Setup {
             tls,
             loopback_only: address.is_none_or(|address| address.ip().is_loopback()),
             listen_fixed,
-            services: self.services(&enabled.unwrap_or_default()),
+            services: self.services(&shared),
             backups: match registry.is_running("backups") {
                 true => calls.get("backup/targets").await?,
                 false => Vec::new(),

@@ -81,6 +81,9 @@ async fn set_enabled(global: &Global, list: &str, enable: bool) -> Result<u8, Fa
         for name in wanted() {
             wait_until_running(&client, name).await?;
         }
+    } else if exit == failure::OK && !global.json {
+        // The first node keeps the flag that it has passed on to the others.
+        output::notice("A node that has a module in its --enable or stead.toml keeps running it.");
     }
     Ok(exit)
 }

@@ -169,6 +169,7 @@ pub(super) fn builder(global: &Global, args: &Up) -> Result<Builder, Failure> {
     }
     let mut builder =
         how.enable.iter().fold(crate::modules::node(&data), Builder::enable).settings(how.tls.settings());
+    builder = builder.share_options();
     if let Some(record) = service::cluster_record(&data) {
         builder = builder.cluster_record(record);
     }

@@ -1,9 +1,10 @@
-"""Runs the commands of docs/how-to/first-three.md on three systemd hosts: package, TLS cluster, MinIO import and alert."""
+"""Runs the commands of docs/how-to/first-three.md on three systemd hosts, and checks the privileges of nodes that join."""
 
 import contextlib
 import json
 import os
 import re
+import socket
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
@@ -19,6 +20,7 @@ OUTSIDE = f"{NET}.254"
 MINIO_KEY = ("MINIO_USER", "MINIO_PASSWORD")
 # The lab's host name for each prompt in the guide.
 HOSTS = {"attic": "node1", "cellar": "node2", "shed": "node3"}
+JOIN_UNIT = "/etc/systemd/system/stead-join.service"
 PHOTO = os.urandom(200_000)
 
 
@@ -63,10 +65,11 @@ def follow_guide(machines):
     guide = (REPOSITORY / "docs/how-to/first-three.md").read_text().replace("10.0.0.", f"{NET}.")
     exports, code = dict.fromkeys(machines, ""), ""
     for host, command, shown in re.findall(r"^(all|attic|cellar|shed)# (.+)\n((?:(?!\w+# |```).*\n)*)", guide, re.MULTILINE):
+        expected = re.sub("|".join(HOSTS), lambda found: HOSTS[found[0]], shown)
         for name in machines if host == "all" else [HOSTS[host]]:
             if command.startswith("export "):
                 exports[name] += f"{command}\n"
-            printed = run_until(machines[name], exports[name] + command.replace("CODE", code), shown)
+            printed = run_until(machines[name], exports[name] + command.replace("CODE", code), expected)
             if found := re.search(r"stead approve (\w{6})", printed):
                 code = found[1]
 
@@ -79,6 +82,24 @@ def run_until(machine, script, shown):
         return [printed] if all(part in " ".join(printed.split()) for part in parts) else None
 
     return wait_for(attempt, 120, f"{script} does not print {shown}")[0]
+
+
+def user(machine):
+    return machine.shell("ps -o user= -p $(systemctl show -P MainPID stead)").strip()
+
+
+def is_open(address, port):
+    with socket.socket() as probe:
+        probe.settimeout(5)
+        return probe.connect_ex((address, port)) == 0
+
+
+def wait_until_prepared(machine):
+    try:
+        wait_for(lambda: machine.execute("test", "-e", JOIN_UNIT, check=False).returncode, 60, "the unit of the join remains")
+    finally:
+        print(machine.shell("journalctl --unit stead-join; systemctl list-jobs"))
+    machine.wait_active("stead")
 
 
 def test_guide(minio, messages, machines):
@@ -95,6 +116,8 @@ def test_guide(minio, messages, machines):
 
     secret = json.loads((first.root / "var/lib/stead/root.json").read_text())["secret_key"]
     for machine in machines.values():
+        wait_until_prepared(machine)
+        assert user(machine) == "root"
         assert_serves(machine)
         journal = machine.journal()
         assert "Stead is up" in journal and secret not in journal and MINIO_KEY[1] not in journal
@@ -109,9 +132,48 @@ def test_guide(minio, messages, machines):
 
     assert not notices()
     machines[leader].kill()
-    wait_for(notices, 60, "no alert within 60 seconds")
+    wait_for(notices, 30, "no alert within 30 seconds")
     for name in machines.keys() - {leader}:
         assert_serves(machines[name])
     assert_serves(machines[leader].boot())
     wait_for(lambda: "resolved" in notices(), 180, "no recovery notice")
     assert notices() == ["firing", "resolved"]
+
+
+def test_a_node_gets_only_the_privileges_that_the_cluster_needs(machines):
+    first, second, witness = machines.values()
+    first.shell("dpkg -i stead_*.deb; stead service install --listen :7300 --enable webdav")
+
+    def join(machine, options=""):
+        printed = machine.shell(f"dpkg -i stead_*.deb; stead service install --join {first.address} {options} 2>&1")
+        # The update must wait for the approval, even if the node restarts before it.
+        machine.shell("systemctl stop stead; systemctl start --no-block stead")
+        status = wait_for(lambda: re.search(r"stead approve \w{6}", machine.shell("systemctl show -P StatusText stead")))
+        first.shell(status[0])
+        wait_until_prepared(machine)
+        return printed
+
+    def problems(machine):
+        warnings = json.loads(machine.execute("stead", "status", "--json", check=False).stdout)["warnings"]
+        return [(warning["what"], warning["next"]) for warning in warnings if warning["what"].startswith("this node cannot run")]
+
+    def enable(module, lacks):
+        first.shell(f"stead config set modules.enable '[\"{module}\"]'")
+        expected = (f"this node cannot run {module}, because it lacks {lacks}", "run `sudo stead service update` on this node")
+        wait_for(lambda: problems(second) == [expected])
+        assert json.loads(second.shell("stead service update --json"))["restarted"]
+        assert not problems(second) and not problems(witness)
+
+    assert "restarts as root" in join(second) and "as root" not in join(witness, "--witness")
+    assert [user(machine) for machine in machines.values()] == ["stead"] * 3
+    for port in (443, 7307):
+        wait_for(lambda port=port: is_open(second.address, port), 20, f"port {port} is closed")
+
+    enable("functions", "the permission to compile code")
+    assert user(second) == "stead" and second.shell("systemctl show -P MemoryDenyWriteExecute stead").strip() == "no"
+
+    enable("smb", "root privileges")
+    assert not json.loads(witness.shell("stead service update --json"))["restarted"]
+    assert [user(machine) for machine in machines.values()] == ["stead", "root", "stead"]
+    assert "--join" in second.shell("systemctl cat stead")
+    assert not json.loads(second.shell("stead service update --json"))["restarted"]

@@ -122,7 +122,58 @@ def test_missing_packages_and_undelivered_alerts_are_reported(cluster, webhook):
     cluster.nodes.append(node.start())
     webhook.status = 500
     package, alert = node.json("setup", "--services", "files", "--alert-webhook", webhook.url)["warnings"]
-    assert "samba" in package and "--enable webdav,smb" in package and "500" in alert
+    assert "`sudo apt install samba`" in package and "500" in alert
+    (warning,) = (warning for warning in node.json("status")["warnings"] if "cannot run smb" in warning["what"])
+    assert "`sudo apt install samba`" in warning["next"]
+
+
+def optional_modules(node):
+    return {module["name"] for module in node.json("module", "list")["items"] if module["optional"] and module["running"]}
+
+
+def test_nodes_that_join_run_the_services_of_the_first(cluster):
+    first = cluster.new()
+    os.makedirs(first.data, mode=0o700, exist_ok=True)
+    Path(first.data, "stead.toml").write_text('[nfs]\nallow = ["127.0.0.1/32"]\n')
+    cluster.nodes.append(first.start("--enable", "webdav,redis,bitswap,nfs,s3"))
+    assert first.run("approve", "ABCDEF", check=False).returncode and first.json("config", "show")["revision"] == 0
+
+    # Bitswap belongs to one machine, and the other nodes would lack the allow list of NFS.
+    second = cluster.add("--enable", "rest")
+    assert optional_modules(second) == {"webdav", "redis", "rest"}
+
+    # Neither a later node's flag nor a later flag of the first node spreads, and a disabled module does not return.
+    second.run("module", "disable", "redis")
+    first.end()
+    first.start("--enable", "webdav,redis,oidc")
+    third = cluster.add()
+    wait_for(lambda: optional_modules(third) == {"webdav"} and optional_modules(second) == {"webdav", "rest"})
+    assert optional_modules(first) == {"webdav", "redis", "oidc"}
+    assert optional_modules(cluster.add("--witness")) == set()
+
+
+def test_the_set_up_shares_a_service_that_only_one_node_runs(cluster):
+    first = cluster.found()
+    second = cluster.add("--enable", "dns")
+    assert not any(service["enabled"] for service in second.json("setup", "--status")["services"])
+
+    assert "Turn on names" in second.json("setup", "--services", "names")["changes"]
+    wait_for(lambda: optional_modules(first) == {"dns"})
+    assert second.json("setup", "--services", "names")["changes"] == []
+
+
+def test_nodes_that_join_listen_on_all_networks_like_the_first(hosts):
+    first, second = hosts.new(), hosts.new()
+    hosts.nodes += [first, second]
+    for node in hosts.nodes:
+        node.listen = None
+    first.start("--listen", ":7300")
+    second.start("--join", f"{NET}.{first.host.number}", wait=False)
+    first.run("approve", second.wait_code())
+    second.wait_ready()
+
+    socket.create_connection((f"{NET}.{second.host.number}", 7302), 5).close()
+    assert [node.json("config", "show")["waiting"] for node in hosts.nodes] == [[], []]
 
 
 def converse(node, *exchanges):

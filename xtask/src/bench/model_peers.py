@@ -60,7 +60,10 @@ def peer(host: Node) -> Iterator[str]:
 
 
 def measure(cluster: Cluster) -> None:
-    own, other, _ = cluster.found("--enable", "apps"), cluster.add(), cluster.add()
+    own, other, _ = cluster.found(), cluster.add(), cluster.add()
+    # Only this node runs the model. The others would have inherited a flag of its first start.
+    own.stop()
+    own.start("--enable", "apps")
     cluster.settle()
     compute.stead(own, "model", "add", "bench", chat_model(), "--threads", 1, "--idle", "1h")
     # A restart releases the buffers of the upload, which would hide the growth.

@@ -47,6 +47,8 @@ pub struct Live {
     effective: Adjustable<Arc<Values>>,
     repair_options: Adjustable<RepairOptions>,
     listening: Mutex<Vec<Listening>>,
+    /// The address of `--listen`, if this start has one.
+    listen_base: Mutex<Option<SocketAddr>>,
     /// The last revision that [`follow`] has taken.
     taken: watch::Sender<u64>,
     wake: Arc<Notify>,
@@ -79,6 +81,7 @@ impl Live {
             repair_options: Adjustable::new(layers.settings.copies.options()),
             now: Adjustable::new(layers),
             listening: Mutex::default(),
+            listen_base: Mutex::default(),
             wake: Arc::default(),
             revisions: Mutex::default(),
         }))
@@ -86,6 +89,7 @@ impl Live {
 
     /// Makes the settings available to modules, and adds the health check for ignored settings.
     pub(crate) fn register(self: &Arc<Self>, registry: &Registry, listen_base: Option<SocketAddr>) {
+        *self.listen_base.lock() = listen_base;
         let live = self.clone();
         let periods: PeriodSource = Box::new(move |context| live.retention(context));
         registry.provide(crate::CORE, Arc::new(periods));
@@ -125,6 +129,11 @@ impl Live {
     /// Whether a setting is set, locally or in the shared document.
     pub fn is_set(&self, name: &str) -> bool {
         self.now.get().values.0.contains_key(name)
+    }
+
+    /// Whether this node's own settings have a value for a setting.
+    pub(super) fn is_local(&self, name: &str) -> bool {
+        self.own.0.contains_key(name)
     }
 
     /// The current value of a setting, by its full name.
@@ -249,8 +258,10 @@ impl Live {
         let (value, initial) = (values.of(setting), self.initial.values.of(setting));
         let listening = self.listening.lock();
         let bound = listening.iter().find(|listener| listener.setting == name);
+        // `--listen` takes the place of this setting, so a restart would change nothing.
+        let is_unused = name == "cluster.listen_address" && self.listen_base.lock().is_some();
         wire::Setting {
-            running: (!live && initial != value).then(|| setting.redact(initial)),
+            running: (!live && !is_unused && initial != value).then(|| setting.redact(initial)),
             origin: match bound {
                 Some(listener) if listener.said => Origin::Start,
                 _ if self.own.0.contains_key(&name) => Origin::Node,

@@ -4,6 +4,7 @@
 
 pub(crate) mod change;
 mod document;
+mod founder;
 mod layers;
 mod live;
 mod reference;
@@ -13,6 +14,7 @@ mod schema;
 mod tests;
 
 pub use document::DOCUMENT_BYTES;
+pub(crate) use founder::FounderOptions;
 pub(crate) use layers::{COPY, Revision};
 pub use live::{Listening, Live, follow};
 pub use reference::text;

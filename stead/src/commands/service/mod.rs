@@ -1,8 +1,9 @@
-//! `service install` and `service uninstall`.
+//! `service install`, `service update` and `service uninstall`.
 
 pub(super) mod directories;
+mod packages;
 mod record;
-mod requirements;
+mod update;
 
 use super::{progress, up};
 use crate::args::{Global, ServiceCommand, ServiceInstall, Up};
@@ -12,7 +13,6 @@ use crate::output;
 use crate::service::{self, unit};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
-use requirements::Requirements;
 use serde_json::json;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read};
@@ -22,6 +22,7 @@ use std::process::Command;
 use std::time::Duration;
 use stead_runtime::Mirror;
 use stead_runtime::durable;
+use stead_setup::Requirements;
 
 const UNIT: &str = "stead.service";
 const SYSTEM_BINARY: &str = "/usr/local/bin/stead";
@@ -37,6 +38,7 @@ pub(super) async fn run(
         ServiceCommand::Install(args) => {
             install(global, &args, &data, &node_options(global, matches)).await?
         }
+        ServiceCommand::Update { after_join } => update::run(global, after_join).await?,
         ServiceCommand::Uninstall => uninstall(global, &data)?,
     }
     Ok(failure::OK)
@@ -82,10 +84,10 @@ async fn install(
     let binary =
         std::env::current_exe().map_err(|error| Failure::io("cannot locate this program", &error))?;
     let program = if unit::is_hidden(&binary) { Path::new(SYSTEM_BINARY) } else { &binary };
-    let required = Requirements::of(&args.up.how.enable)?;
+    let required = Requirements::of(&crate::modules::registry()?, &args.up.how.enable);
     let mut text = unit::render(program, options, data, &args.writable)?;
     if required.executable_memory {
-        text = text.replace("\nMemoryDenyWriteExecute=yes", "\nMemoryDenyWriteExecute=no");
+        text = unit::allow_executable_memory(&text);
     }
     let was_root = unit::runs_as_root();
     let (is_root, drop_in) =
@@ -93,14 +95,14 @@ async fn install(
     if args.dry_run {
         match global.json {
             true => output::json(
-                &json!({ "unit": unit::PATH, "text": text, "drop_in": drop_in, "missing_packages": required.missing_packages() }),
+                &json!({ "unit": unit::PATH, "text": text, "drop_in": drop_in, "missing_packages": packages::missing(&required) }),
             ),
             false => {
                 output::print(&text);
                 if let Some(path) = drop_in {
                     output::notice(format!("Would also write {path}, which runs the node as root."));
                 }
-                if let missing @ [_, ..] = &required.missing_packages()[..] {
+                if let missing @ [_, ..] = &packages::missing(&required)[..] {
                     output::notice(format!("Would install: {}", missing.join(" ")));
                 }
             }
@@ -116,6 +118,9 @@ async fn install(
     let directories: Vec<&Path> = args.writable.iter().map(AsRef::as_ref).chain([data]).collect();
     let previous = Previous::read()?;
     let creates_cluster = args.up.join.is_none() && !crate::directory::is_stead(data)?;
+    // A member has the cluster's root key. No module with requirements runs on a witness.
+    let will_join =
+        args.up.join.is_some() && !args.up.witness && crate::directory::read_root(data)?.is_none();
     if !args.no_start && args.up.join.is_none() && args.up.from_disk.is_none() {
         record::check(data)?;
     }
@@ -129,7 +134,7 @@ async fn install(
             .next("stop the service, or omit --no-start"));
     }
     record::prepare()?;
-    required.install_packages();
+    packages::install(&required);
     if program != binary {
         File::open(&binary)
             .and_then(|source| replace_file(program, source, 0o755))
@@ -141,30 +146,56 @@ async fn install(
         if !args.no_start && !can_restart && previous.data.is_some() {
             execute("systemctl", &["stop", UNIT])?;
         }
-        if let Some(path) = drop_in {
-            replace_file(path.as_ref(), unit::ROOT_DROP_IN.as_bytes(), 0o644)
-                .map_err(|error| Failure::io(format_args!("cannot write {path}"), &error))?;
+        match drop_in {
+            Some(_) => grant_root(&for_root)?,
+            None => directories::give_to_root(&for_root)?,
         }
-        directories::give_to_root(&for_root)?;
+        match will_join {
+            true => update::schedule(program)?,
+            false => update::cancel()?,
+        }
         set_unit(Some(&text), true)?;
         match args.no_start {
             true => Ok(None),
             false => start(global).await,
         }
     };
-    let drop_privileges = || match drop_in.filter(|path| Path::new(path).exists()) {
-        Some(path) => {
-            directories::return_to_user(&for_root)?;
-            fs::remove_file(path).map_err(|error| Failure::io(format_args!("cannot remove {path}"), &error))
+    let was_scheduled = update::is_scheduled();
+    let undo = || {
+        if !was_scheduled {
+            update::cancel()?;
         }
-        None => Ok(()),
+        drop_in.map_or(Ok(()), |_| revoke_root(&for_root))
     };
-    let code = apply.await.map_err(|failure| previous.restore(failure, drop_privileges))?;
+    let code = apply.await.map_err(|failure| previous.restore(failure, undo))?;
+
     report(global, args, data, code, &required);
     if let Some(message) = port_conflict {
         output::notice(format!("note: {message}"));
     }
+    if will_join {
+        output::notice(format!("\n{}", update::JOIN_NOTICE));
+    }
     Ok(())
+}
+
+/// Runs the service as root from its next start. The node must be stopped.
+fn grant_root(owned: &[&Path]) -> Result<(), Failure> {
+    let path = unit::ROOT_DROP_IN_PATH;
+    replace_file(path.as_ref(), unit::ROOT_DROP_IN.as_bytes(), 0o644)
+        .map_err(|error| Failure::io(format_args!("cannot write {path}"), &error))?;
+    directories::give_to_root(owned)
+}
+
+/// Undoes [`grant_root`], if that got as far as its drop-in.
+fn revoke_root(owned: &[&Path]) -> Result<(), Failure> {
+    let path = unit::ROOT_DROP_IN_PATH;
+    if !Path::new(path).exists() {
+        return Ok(());
+    }
+
+    directories::return_to_user(owned)?;
+    fs::remove_file(path).map_err(|error| Failure::io(format_args!("cannot remove {path}"), &error))
 }
 
 fn report(
@@ -196,7 +227,7 @@ fn report(
     };
     match global.json {
         true => output::json(
-            &json!({ "unit": unit::PATH, "data": data, "state": state, "code": code, "user": user, "missing_packages": required.missing_packages() }),
+            &json!({ "unit": unit::PATH, "data": data, "state": state, "code": code, "user": user, "missing_packages": packages::missing(required) }),
         ),
         false => output::line(next),
     }
@@ -212,6 +243,7 @@ fn uninstall(global: &Global, data: &Path) -> Result<(), Failure> {
     if is_booted() {
         execute("systemctl", &["stop", UNIT])?;
     }
+    update::cancel()?;
     set_unit(None, false)?;
     record::remove()?;
     match global.json {
