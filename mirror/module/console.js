@@ -3,7 +3,7 @@
 
 /**
  * @typedef {import('../../operations/web/assets/js/kit.js').PageContext} PageContext
- * @typedef {{state: string, in_rotation: boolean, age_secs: ?number,
+ * @typedef {{state: string, in_rotation: boolean, age_secs: ?number, disagrees_with?: ?string,
  *   selection: {subtrees: string[], variant: ?string}}} Copy
  * @typedef {{disk: ?{free_bytes: number}, egress_rate: number,
  *   projects: Record<string, {state: string, bytes: number}>}} Report
@@ -18,7 +18,10 @@
 
 const REFRESH_MS = 5000;
 /** @type {Record<string, string>} */
-const TONES = { online: 'on', fresh: 'on', stale: 'warn', 'sync failed': 'warn', offline: 'bad', corrupt: 'bad' };
+const TONES = {
+  online: 'on', fresh: 'on', stale: 'warn', 'sync failed': 'warn', disagrees: 'warn',
+  offline: 'bad', corrupt: 'bad',
+};
 
 /** @param {PageContext} context */
 export default async function mirrors({ root, signal, kit, me }) {
@@ -31,13 +34,14 @@ export default async function mirrors({ root, signal, kit, me }) {
   /** @param {MirrorNode} node @param {string} project @param {CopyDetails} [details] @param {Manifest} [manifest] */
   function cell(node, project, details, manifest) {
     if (!Object.hasOwn(node.projects, project)) return h('td', { class: 'quiet' }, '–');
-    const { state, age_secs: age, selection } = node.projects[project];
+    const { state, age_secs: age, selection, disagrees_with: other } = node.projects[project];
     const report = node.report?.projects[project];
     return h('td', {},
       badge(node.state === 'online' ? state : 'out of rotation'), ' ',
       report?.state === 'syncing' && badge('syncing'),
       Boolean(details?.waiting) && badge('waiting'),
       report?.state === 'failed' && badge('sync failed'),
+      Boolean(other) && badge('disagrees'),
       detail(age !== null && `${bytes(report?.bytes)}, ${span(age)} ago`),
       detail(typeof details?.content_time === 'number'
         && `Content ${span(Math.max(0, Date.now() / 1000 - details.content_time))} old`),

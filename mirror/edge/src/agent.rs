@@ -1,6 +1,6 @@
 //! The edge agent: enrols, polls for assignments, and applies and saves them.
 //!
-//! Only a signed revocation stops a running edge. After any other failure it continues with its last assignment.
+//! Only a signed revocation or assignment stops an edge from serving. After any failure it continues with its last assignment.
 
 use crate::Site;
 use crate::certificates::{CertificateFiles, Certificates};
@@ -229,6 +229,13 @@ impl Edge {
             projects = assignment.projects.len(),
             "applying an assignment"
         );
+        if assignment.is_removed() {
+            tracing::warn!(
+                node = assignment.name,
+                "the node is not in the fleet file; serving nothing and keeping its files until it is added back"
+            );
+        }
+
         client.set_contact(&update.contact);
         self.site.configure(&update.options);
         self.site.supervisor.set_turns(update.turns, update.verdicts);

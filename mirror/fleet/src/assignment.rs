@@ -30,6 +30,20 @@ pub struct Assignment {
     pub upgrade: Option<Upgrade>,
 }
 
+impl Assignment {
+    /// The assignment of an edge that is not in the fleet file. Without ports it serves nothing, and without
+    /// projects it deletes nothing.
+    pub fn removed(name: &str) -> Self {
+        let node = Node { http_port: 0, https_port: 0, rsync_port: 0, ..Node::default() };
+        Self { name: name.into(), node, ..Self::default() }
+    }
+
+    /// Whether this is the result of [`Self::removed`].
+    pub fn is_removed(&self) -> bool {
+        *self == Self::removed(&self.name)
+    }
+}
+
 /// One project on one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]

@@ -102,14 +102,21 @@ impl Fleet {
     }
 
     /// The placement to store when this file replaces `old`. A node that becomes `auto` keeps its content.
+    ///
+    /// A removed node keeps its entry until the next plan is adopted, so that the removal can be undone.
     pub fn carry_placement(&self, old: &Fleet, placement: &Placement) -> Placement {
-        let auto = self.nodes.iter().filter(|(_, node)| node.projects == Projects::Auto);
-        auto.map(|(name, _)| {
-            let mut selections = old.selections(name, placement);
+        let mut carried = placement.clone();
+        carried.retain(|name, _| !self.nodes.contains_key(name));
+
+        for (name, _) in self.nodes.iter().filter(|(_, node)| node.projects == Projects::Auto) {
+            let mut selections = match placement.get(name) {
+                Some(selections) => selections.clone(),
+                None => old.selections(name, placement),
+            };
             selections.retain(|project, part| validate::entries(self, &part.entries(project)).is_ok());
-            (name.clone(), selections)
-        })
-        .collect()
+            carried.insert(name.clone(), selections);
+        }
+        carried
     }
 
     fn entries(&self, node: &str, placement: &Placement) -> Vec<String> {

@@ -41,6 +41,10 @@ pub struct Verdict {
     pub siblings: BTreeMap<String, Manifest>,
     /// Set while the copy differs from the record.
     pub repair: Option<Repair>,
+    /// Mutually independent siblings that have synced since this copy changed, with their claimed manifests.
+    /// A file that two of them list alike is confirmed, even if neither manifest is.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub witnesses: Vec<(crate::Sibling, Manifest)>,
 }
 
 /// The way to repair a copy.

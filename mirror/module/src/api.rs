@@ -51,7 +51,10 @@ async fn fleet(Service(mirror): Service<Mirror>, caller: Caller) -> Reply<wire::
         let table = stead_text::strip_bom(&text).parse::<toml::Table>();
         text = table.map_err(|error| ApiError::internal(error.message()))?.to_string();
     }
-    Ok(Json(wire::FleetFile { text, placement: snapshot.placement.clone() }))
+
+    let mut placement = snapshot.placement.clone();
+    placement.retain(|name, _| snapshot.fleet.nodes.contains_key(name));
+    Ok(Json(wire::FleetFile { text, placement }))
 }
 
 async fn apply(

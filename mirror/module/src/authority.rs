@@ -3,17 +3,19 @@
 //! Any one edge may lie. Its claims therefore affect other edges only as part of a [quorum](View::quorum).
 
 #[cfg(test)]
-mod tests;
+pub mod tests;
 
 use crate::rotation::View;
 use crate::state::Record;
 use std::cmp::Reverse;
-use stead_mirror_fleet::{Claim, Manifest, Repair, SyncState};
+use stead_mirror_fleet::{Claim, Manifest, Repair, Sibling, SyncState};
 
 /// The number of earlier records that a project keeps even if no edge claims them.
 const RECENT_RECORDS: usize = 2;
 /// Allows for the rounding and the delay of reported ages.
 const AGE_MARGIN_SECS: u64 = 2;
+/// Two witnesses confirm a file, and a third makes up for a faulty one.
+const MAX_WITNESSES: usize = 3;
 
 impl View {
     pub fn claim(&self, node: &str, project: &str) -> Option<&Claim> {
@@ -39,22 +41,46 @@ impl View {
         })
     }
 
-    /// The recorded manifest of a copy, or else one that a quorum holds without voting for it.
-    /// Otherwise a broken upstream repository would send all Metalink clients to an edge that fails to sync.
-    pub fn agreed(&self, node: &str, project: &str) -> Option<&Manifest> {
-        if let Some(record) = self.record(node, project) {
-            return Some(&record.manifest);
-        }
-        let manifest = self.manifest(node, project)?;
-        let mut holders = self.holders(project, manifest);
-        holders.retain(|holder| self.manifest(holder, project) == Some(manifest));
-        self.quorum(&holders).map(|_| manifest)
-    }
-
     /// The manifest that siblings must reproduce, if they may fill from this node.
     pub fn supplied(&self, node: &str, project: &str) -> Option<&Manifest> {
         let manifest = &self.record(node, project)?.manifest;
         self.holds(node, project, manifest).then_some(manifest)
+    }
+
+    /// The siblings from which a node can fetch single files before it syncs from the upstream.
+    pub fn witnesses(&self, node: &str, project: &str, siblings: &[Sibling]) -> Vec<(Sibling, Manifest)> {
+        let claimed = |node: &str| {
+            let (since, claim) = self.observations.get(node)?.claims.get(project)?;
+            Some((*since, claim.manifest.as_ref()?))
+        };
+        let own_since = claimed(node).map(|(since, _)| since);
+
+        let mut updated = Vec::new();
+        for sibling in siblings {
+            if let Some((since, manifest)) = claimed(&sibling.name)
+                && Some(since) > own_since
+                && self.snapshot.options.may_supply(&sibling.name, project)
+                && self.in_rotation(&sibling.name, project)
+            {
+                updated.push((since, sibling, manifest));
+            }
+        }
+        updated.sort_by_key(|(since, ..)| Reverse(*since));
+
+        let mut witnesses: Vec<(Sibling, Manifest)> = Vec::new();
+        for (_, sibling, manifest) in updated {
+            let is_independent = |other: &Sibling| self.quorum(&[&sibling.name, &other.name]).is_some();
+            if witnesses.len() < MAX_WITNESSES && witnesses.iter().all(|(other, _)| is_independent(other)) {
+                witnesses.push((sibling.clone(), manifest.clone()));
+            }
+        }
+
+        // A recorded manifest allows a fill. If the node uses the upstream anyway, that failed or was not wanted.
+        let is_recorded = witnesses.iter().all(|(sibling, _)| self.record(&sibling.name, project).is_some());
+        if witnesses.len() < 2 || is_recorded {
+            witnesses.clear();
+        }
+        witnesses
     }
 
     /// Ignores the date, which depends on the time of the sync if a file is dated in the future.

@@ -9,7 +9,7 @@ use stead_auth::Caller;
 use stead_mirror_edge::protocol::{
     Contact, MAX_WAIT, OUTDATED_EDGE, PublicKey, Reply, Request, SecretKey, Token, Update, Verifier,
 };
-use stead_mirror_fleet::Verdicts;
+use stead_mirror_fleet::{Assignment, Verdicts};
 use stead_module::api::ApiError;
 use stead_module::state::{Position, StateError};
 use stead_module::{Failure, codes};
@@ -168,7 +168,8 @@ impl Mirror {
             return Some(signed(request, reply));
         }
 
-        if let Some(report) = request.report.take() {
+        let is_listed = self.snapshot().fleet.nodes.contains_key(&request.node);
+        if let Some(report) = request.report.take().filter(|_| is_listed) {
             let claims = std::mem::take(&mut request.claims);
             self.record_claims(&request.node, claims.clone());
             // The details free the upstream slot. By then, the next edge must be able to fill from this one.
@@ -210,9 +211,7 @@ impl Mirror {
             request.token,
             self.now_secs(),
         ) {
-            Credential::Key | Credential::Token if !snapshot.fleet.nodes.contains_key(node) => {
-                Credential::Invalid(REMOVED)
-            }
+            Credential::Token if !snapshot.fleet.nodes.contains_key(node) => Credential::Invalid(REMOVED),
             credential => credential,
         };
         if check(&self.snapshot()) == Credential::Key {
@@ -242,13 +241,20 @@ impl Mirror {
         if view.snapshot.edge(&request.node).1.key != Some(request.key) {
             return Reply::Revoked;
         }
-        let Some(mut assignment) = view.snapshot.assignment(&request.node) else {
-            return Reply::Refused(REMOVED.into());
-        };
+
+        // A removed edge keeps its key and goes on polling, so it serves again as soon as it is added back.
+        let is_listed = view.snapshot.fleet.nodes.contains_key(&request.node);
+        let assignment = view.snapshot.assignment(&request.node).filter(|_| is_listed);
+        let mut assignment = assignment.unwrap_or_else(|| Assignment::removed(&request.node));
 
         let turns = self.turns(&view, &request.node);
         let mut verdicts = Verdicts::new();
         for (name, project) in &mut assignment.projects {
+            let verdict = verdicts.entry(name.clone()).or_default();
+            if turns.get(name).is_some_and(|turn| turn.sibling.is_none()) {
+                verdict.witnesses = view.witnesses(&request.node, name, &project.siblings);
+            }
+
             project.siblings.retain(|sibling| {
                 view.supplied(&sibling.name, name).is_some()
                     && view.snapshot.options.may_supply(&sibling.name, name)
@@ -257,7 +263,6 @@ impl Mirror {
             project.siblings.truncate(MAX_FALLBACKS);
 
             let granted = turns.get(name).and_then(|turn| turn.sibling.as_ref());
-            let verdict = verdicts.entry(name.clone()).or_default();
             verdict.repair = view.repair(&request.node, name);
             for sibling in project.siblings.iter().chain(granted) {
                 if let Some(manifest) = view.supplied(&sibling.name, name) {

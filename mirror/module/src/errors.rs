@@ -68,9 +68,16 @@ pub const MQTT: Page = Page {
               on their schedules, and catch up after the next connection.",
     next: "check the broker and the [mqtt] table of the fleet file",
 };
+pub const DISAGREEMENT: Page = Page {
+    code: Code(529),
+    title: "Mirror copies disagree",
+    meaning: "Two edges still have different versions of a file after both have scanned the upstream. They probably \
+              reach different upstream servers, or one has a damaged file. Both stay in rotation.",
+    next: "check that both edges reach the same upstream, then run `stead mirror sync PROJECT --checksum`",
+};
 
 pub const PAGES: &[Page] =
-    &[NOT_FOUND, UNFINISHED, NODE, STALE, CORRUPT, DISK, CERTIFICATE, UNAVAILABLE, MMDB, MQTT];
+    &[NOT_FOUND, UNFINISHED, NODE, STALE, CORRUPT, DISK, CERTIFICATE, UNAVAILABLE, MMDB, MQTT, DISAGREEMENT];
 
 pub fn failure(page: &Page, message: impl Into<String>) -> Failure {
     Failure::new(page.code, message).next(page.next)

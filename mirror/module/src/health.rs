@@ -1,6 +1,7 @@
 //! The status report, and the health checks that alerts are made from.
 
-use crate::errors::{CERTIFICATE, CORRUPT, DISK, NODE, STALE, UNAVAILABLE};
+use crate::disagreements::Disagreement;
+use crate::errors::{CERTIFICATE, CORRUPT, DISAGREEMENT, DISK, NODE, STALE, UNAVAILABLE};
 use crate::rotation::{REPORT_OVERDUE_SECS, View};
 use crate::service::Mirror;
 use crate::state::SyncKind;
@@ -19,8 +20,17 @@ impl Mirror {
     pub fn status(&self) -> Status {
         let view = self.view();
         let needs_https = !view.snapshot.is_local() && self.endpoint().starts_with("https:");
+        let findings = self.disagreements.current(view.now);
+
         let nodes = view.snapshot.hosted.iter().map(|(name, selections)| {
             let node = view.snapshot.fleet.nodes.get(name);
+            let disagreements: Vec<_> = findings
+                .iter()
+                .filter(|found| found.node == *name && selections.contains_key(&found.project))
+                .collect();
+            let mut problems = problems(&view, name, self.now_secs(), needs_https);
+            problems.extend(disagreements.iter().copied().map(disagreement_problem));
+
             let copies = selections.iter().map(|(project, selection)| {
                 let copy = CopyStatus {
                     state: view.copy_state(name, project),
@@ -28,6 +38,10 @@ impl Mirror {
                     selection: selection.clone(),
                     sync_request: view.snapshot.last_request(name, project, SyncKind::Normal),
                     age_secs: view.copy_age_secs(name, project),
+                    disagrees_with: disagreements
+                        .iter()
+                        .find(|found| found.project == *project)
+                        .map(|found| found.other.clone()),
                 };
                 (project.clone(), copy)
             });
@@ -36,7 +50,7 @@ impl Mirror {
                 sponsor: node.and_then(|node| node.sponsor.clone()),
                 state: view.node_state(name),
                 https: view.serves_https(name),
-                problems: problems(&view, name, self.now_secs(), needs_https),
+                problems,
                 projects: copies.collect(),
                 report: view.report(name).cloned(),
                 report_age_secs: view.report_age_secs(name),
@@ -80,6 +94,16 @@ fn manifest_status(view: &View, node: &str, project: &str) -> ManifestStatus {
 
 fn problem(page: &Page, message: String) -> Problem {
     Problem { code: page.code.0, message, next: page.next.into() }
+}
+
+fn disagreement_problem(Disagreement { project, other, path, .. }: &Disagreement) -> Problem {
+    Problem {
+        next: DISAGREEMENT.next.replace("PROJECT", project),
+        ..problem(
+            &DISAGREEMENT,
+            format!("{project}/{path} still differs from node {other} after a full sync"),
+        )
+    }
 }
 
 fn problems(view: &View, name: &str, now_secs: u64, needs_https: bool) -> Vec<Problem> {

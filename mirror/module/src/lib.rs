@@ -3,10 +3,13 @@
 //! The log holds the operator's decisions and the confirmed manifests (`state`). Reports and probe results stay
 //! in each member's memory (`observations`). Rotation is a function of the two, so the redirector needs no quorum.
 
+mod agreement;
 mod api;
 mod authority;
 mod cli;
 mod directory;
+mod disagreements;
+mod documents;
 mod edges;
 mod errors;
 mod geo;

@@ -1,29 +1,32 @@
-//! Records confirmed manifests, and looks up files in them.
+//! Records confirmed manifests, and looks up files in the manifests of the edges.
 //!
-//! The log holds only root hashes. Edges serve the documents, which are verified against those hashes.
+//! The log holds only root hashes. Edges serve the [documents](crate::documents).
 
+use crate::agreement::{Agreement, Entries};
 use crate::metalink::Version;
+use crate::redirect::MAX_PATH_BYTES;
 use crate::rotation::View;
 use crate::service::{Mirror, internal_caller};
 use crate::state::ManifestConfirmed;
-use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
-use http::Method;
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
+use stead_mirror_fleet::route::Choice;
 use stead_mirror_fleet::{Claims, Manifest};
-use stead_mirror_sync::{Entry, Root, document_path, hash_of, parse_page};
+use stead_mirror_sync::Entry;
 use stead_module::codes;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 const TIMEOUT: Duration = Duration::from_secs(2);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(4);
+/// How long a request waits for the manifests of edges that form no quorum.
+const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(500);
 const HASH_DIGITS: usize = 64;
-const MAX_SOURCES: usize = 3;
 const MAX_LINKS: usize = 16;
-const MAX_CACHE_BYTES: usize = 16 << 20;
 
 impl Mirror {
     /// Replaces a node's claims, so each node has at most one vote per project.
@@ -64,7 +67,58 @@ impl Mirror {
         }
     }
 
-    /// Looks up a file in a recorded manifest, following symbolic links.
+    /// Compares the entries that the online edges have for a file. Each distinct manifest is read once.
+    ///
+    /// With `needs_hash`, it waits for a slow edge unless the others suffice to accept a version.
+    pub async fn agreement<'a>(
+        &self,
+        view: &'a View,
+        project: &str,
+        path: &str,
+        choices: &[Choice<'_>],
+        needs_hash: bool,
+    ) -> Agreement<'a> {
+        let mut pending = BTreeMap::<&str, Vec<&str>>::new();
+        let mut lookups = FuturesUnordered::new();
+        for (node, observation) in view.observations.iter() {
+            let is_choice = || choices.iter().any(|choice| choice.name == node.as_str());
+            if let Some(manifest) = view.manifest(node, project)
+                && observation.http.is_up()
+                && (is_choice() || view.is_assigned(node, project, path))
+            {
+                let nodes = pending.entry(&manifest.hash).or_default();
+                if nodes.is_empty() {
+                    lookups.push(async move {
+                        (manifest, self.recorded_file(view, project, manifest, path).await)
+                    });
+                }
+                nodes.push(node);
+            }
+        }
+
+        let mut entries = Entries::new();
+        let mut deadline = Instant::now() + LOOKUP_TIMEOUT;
+        while let Ok(Some((manifest, result))) = timeout_at(deadline, lookups.next()).await {
+            let nodes = pending.remove(manifest.hash.as_str()).unwrap_or_default();
+            // The lookup has logged its failure, and the other manifests remain usable.
+            if let Ok(entry) = result {
+                entries.extend(nodes.into_iter().map(|node| (node, entry.clone())));
+            }
+
+            // One edge must not be able to stall every request.
+            let stragglers: Vec<_> = pending.values().flatten().copied().collect();
+            if !stragglers.is_empty()
+                && view.quorum(&stragglers).is_none()
+                && (!needs_hash || Agreement::new(view, project, &entries, choices).has_accepted())
+            {
+                deadline = deadline.min(Instant::now() + STRAGGLER_TIMEOUT);
+            }
+        }
+
+        Agreement::new(view, project, &entries, choices)
+    }
+
+    /// Looks up a file in a manifest, following symbolic links.
     pub async fn recorded_file(
         &self,
         view: &View,
@@ -72,27 +126,25 @@ impl Mirror {
         manifest: &Manifest,
         path: &str,
     ) -> io::Result<Option<Version>> {
-        let mut sources = view.holders(project, manifest);
-        sources.retain(|node| view.observations[*node].http.is_up());
-        let bytes = self.document(view, project, &sources, &manifest.hash).await?;
-        let root = Root::parse(&bytes, &manifest.hash)?;
+        let root = self.manifest_root(view, project, manifest).await?;
         let mut path = PathBuf::from(path);
         'links: for _ in 0..MAX_LINKS {
             for prefix in path.clone().ancestors() {
                 let Some(hash) = root.page_of(prefix) else {
                     continue;
                 };
-                let bytes = self.document(view, project, &sources, hash).await?;
-                match parse_page(&bytes, hash)?.remove(prefix) {
-                    Some(Entry::File { size, modified, sha256 }) if prefix == path => {
+                let page = self.manifest_page(view, project, manifest, hash).await?;
+                match page.get(prefix) {
+                    Some(&Entry::File { size, modified, sha256 }) if prefix == path => {
                         return Ok(Some(Version {
                             size,
                             modified: modified.try_into().unwrap_or(0),
                             sha256: Some(hex::encode(sha256)),
                         }));
                     }
-                    Some(Entry::Link(target)) => {
-                        path = follow_link(&path, prefix, &target);
+                    // No valid link is this long, and following it would cost a lookup for each component.
+                    Some(Entry::Link(target)) if path.as_os_str().len() + target.len() <= MAX_PATH_BYTES => {
+                        path = follow_link(&path, prefix, target);
                         continue 'links;
                     }
                     _ => {}
@@ -101,34 +153,6 @@ impl Mirror {
             break;
         }
         Ok(None)
-    }
-
-    /// Returns the root or page with this hash, from the cache or from one of the nodes.
-    async fn document(&self, view: &View, project: &str, nodes: &[&str], hash: &str) -> io::Result<Bytes> {
-        if let Some(bytes) = self.documents.lock().get(hash) {
-            return Ok(bytes.clone());
-        }
-        let path = &document_path(project, hash);
-        // The requests run concurrently, so that one slow edge delays nothing.
-        let mut requests = FuturesUnordered::new();
-        for node in nodes.iter().take(MAX_SOURCES) {
-            let base = view.snapshot.fleet.nodes[*node].http_url();
-            requests.push(async move { self.prober.request(Method::GET, &base, path, TIMEOUT).await });
-        }
-        while let Some(response) = requests.next().await {
-            if let Ok((_, bytes)) = response
-                && hash_of(&bytes) == hash
-            {
-                let mut cache = self.documents.lock();
-                if cache.values().map(Bytes::len).sum::<usize>() > MAX_CACHE_BYTES {
-                    cache.clear();
-                }
-                cache.insert(hash.into(), bytes.clone());
-                return Ok(bytes);
-            }
-        }
-        tracing::warn!(project, hash, ?nodes, "cannot fetch a mirror manifest");
-        Err(io::ErrorKind::NotFound.into())
     }
 }
 

@@ -1,6 +1,6 @@
 //! Metalink documents with the size and hash of a file.
 //!
-//! Hashes come from the recorded manifests. Edges are asked only if no copy is confirmed.
+//! Hashes come from the [agreement](crate::agreement) of the manifests. Edges are asked only about unlisted files.
 
 use crate::probe::Prober;
 use crate::public::{Response, respond, text};
@@ -43,6 +43,7 @@ pub async fn local(site: &Site, project: &str, path: &str, link: Link) -> Respon
 }
 
 /// One version of a file.
+#[derive(Clone, PartialEq)]
 pub struct Version {
     pub size: u64,
     /// In Unix seconds.
@@ -52,6 +53,11 @@ pub struct Version {
 }
 
 impl Version {
+    /// Equal for copies that clients may combine. It includes the size, because a wrong one would fail the download.
+    pub fn content(&self) -> (u64, Option<&str>) {
+        (self.size, self.sha256.as_deref())
+    }
+
     /// Asks an edge about an encoded path. The error is the status for the client.
     ///
     /// An edge with a manifest omits the digest of a damaged file, so its files are never hashed here.
@@ -119,7 +125,7 @@ impl Sources {
 
     /// Returns the version's index. Versions without a hash are all distinct.
     pub fn add_version(&mut self, version: Version) -> usize {
-        let is_same = |known: &Version| known.sha256.is_some() && known.sha256 == version.sha256;
+        let is_same = |known: &Version| known.sha256.is_some() && known.content() == version.content();
         self.versions.iter().position(is_same).unwrap_or_else(|| {
             self.versions.push(version);
             self.versions.len() - 1

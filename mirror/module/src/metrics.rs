@@ -28,9 +28,12 @@ const NODE_GAUGES: [(&str, &str, NodeGauge); 5] = [
     }),
 ];
 
-const COPY_GAUGES: [(&str, &str, CopyGauge); 5] = [
+const COPY_GAUGES: [(&str, &str, CopyGauge); 6] = [
     ("in_rotation", "Whether the copy is in rotation.", |node, name| {
         Some(node.projects[name].in_rotation.into())
+    }),
+    ("disagrees", "Whether the copy differs from another after a rescan.", |node, name| {
+        Some(node.projects[name].disagrees_with.is_some().into())
     }),
     ("sync_age_seconds", "Time since a sync succeeded.", |node, name| node.projects[name].age_secs),
     ("sync_failed", "Whether the last sync failed.", |node, name| {

@@ -50,6 +50,7 @@ pub struct MirrorModule;
 impl Module for MirrorModule {
     fn manifest(&self) -> Manifest {
         let manifest = Manifest::new("mirror", "Software mirrors and their redirector")
+            .per_machine()
             .outbound()
             .sentences(
                 "",
@@ -103,6 +104,7 @@ impl Module for MirrorModule {
         health::register(&mirror);
         metrics::register(&mirror);
         crate::mqtt::start(&mirror);
+        crate::disagreements::start(&mirror);
         host.spawn("mirror-monitor", monitor::run(mirror.clone()));
         host.spawn("mirror-state", mirror.clone().follow_log());
         let leader = mirror.clone();

@@ -3,7 +3,9 @@
 //! Edges sync independently, so a client may hold an index that names files which some edges lack. Whenever the
 //! edges differ, the redirector therefore asks its choice for the file with `HEAD`. It does the same if that edge
 //! has not responded within the last second, so a failed edge loses its clients before the monitor notices.
+//! If the edges have different versions of the file, their [`Agreement`] orders them first.
 
+use crate::agreement::Agreement;
 use crate::errors::UNAVAILABLE;
 use crate::metalink::{self, Sources, Version, file_name};
 use crate::public::{PLAIN_TEXT, Response, respond, text};
@@ -15,12 +17,11 @@ use http::header::{LINK, LOCATION};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
-use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
+use std::path::Path;
 use std::time::{Duration, Instant};
 use stead_mirror_edge::Site;
-use stead_mirror_fleet::Manifest;
 use stead_mirror_fleet::SyncState;
 use stead_mirror_fleet::options::Aliases;
 use stead_mirror_fleet::route::{self, Choice, Client, Link, file_url};
@@ -28,7 +29,7 @@ use stead_net::Peer;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-const MAX_PATH_BYTES: usize = 4096;
+pub const MAX_PATH_BYTES: usize = 4096;
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Enough to send a request whose response is not needed.
 const HINT_TIMEOUT: Duration = Duration::from_millis(200);
@@ -127,91 +128,142 @@ pub async fn route(
     Some(lookup.respond(&Client { address, asn, location }, format).await)
 }
 
-impl Lookup<'_> {
+impl<'a> Lookup<'a> {
     async fn respond(&self, client: &Client, format: Format) -> Response {
         let Self { view, project, path, .. } = *self;
         let mut choices = route::rank(client, view.candidates(project, path, self.https));
         let outage = choices.is_empty()
             && view.snapshot.hosted.keys().any(|node| view.is_assigned(node, project, path));
+
+        let agreement = self.agreement(format, &choices).await;
+        agreement.sort(&mut choices);
+        if format == Format::Metalink {
+            // A Metalink links only accepted versions, so the check must begin with those.
+            sort_by_version(&mut choices, &agreement);
+        }
+
         self.verify(&mut choices).await;
         let Some(best) = choices.first().copied() else {
             return self.without_node(format, outage);
         };
-        if format == Format::Metalink {
-            return self.metalink(&choices).await;
-        }
-        if format == Format::Redirect {
+
+        match format {
+            Format::Metalink => return self.metalink(choices, &agreement).await,
             // A client may combine ranges from all links.
-            choices.retain(|choice| self.revision(choice) == self.revision(&best));
+            Format::Redirect => choices.retain(|choice| match agreement.listed(best.name) {
+                Some(_) => agreement.is_shared(choice.name, best.name),
+                None => self.revision(choice) == self.revision(&best),
+            }),
+            Format::List => {}
         }
         let links: Vec<_> = choices.iter().map(|choice| self.link(choice)).collect();
         self.count(render(format, path, &links), best.name, best.reason.as_str())
     }
 
-    /// Links the confirmed copies of the file, with its recorded versions.
-    async fn metalink(&self, choices: &[Choice<'_>]) -> Response {
+    /// Reads the manifests if the response depends on them. A mirror list follows the index of its repository.
+    async fn agreement(&self, format: Format, choices: &[Choice<'_>]) -> Agreement<'a> {
+        let Self { mirror, view, project, path, .. } = *self;
+        let needs_hash = format == Format::Metalink;
+        if choices.is_empty() || !(needs_hash || self.may_differ(choices).await) {
+            return Agreement::default();
+        }
+
+        let mut files = Vec::new();
+        if !file_name(path).is_empty() {
+            files.push(path.to_owned());
+        }
+        if format == Format::List {
+            let apt = view.snapshot.fleet.projects[project].apt.as_ref();
+            let suite = apt.and_then(|apt| apt.suites.first()).filter(|_| path.is_empty());
+            files.extend(suite.map(|suite| format!("dists/{suite}/InRelease")));
+            files.push(Path::new(path).join("repodata/repomd.xml").display().to_string());
+        }
+
+        for file in files {
+            let agreement = mirror.agreement(view, project, &file, choices, needs_hash).await;
+            if agreement.is_listed() {
+                return agreement;
+            }
+        }
+        Agreement::default()
+    }
+
+    /// Whether another node may have a better version of the path than the first choice.
+    async fn may_differ(&self, choices: &[Choice<'_>]) -> bool {
+        let tree = |choice: &Choice| {
+            let recorded = self.view.record(choice.name, self.project).map(|record| &record.manifest);
+            recorded.or(self.view.manifest(choice.name, self.project)).map(|manifest| &manifest.hash)
+        };
+        if choices.iter().all(|choice| tree(choice) == tree(&choices[0])) {
+            return false;
+        }
+        if !is_immutable(self.path) {
+            return true;
+        }
+
+        // Most requests are for packages, which are spread over all pages of the manifests. `HEAD` costs far less.
+        let Ok(_permit) = self.mirror.file_checks.permits.try_acquire() else {
+            return false;
+        };
+        !matches!(self.check(&choices[0], false).await, Presence::Present)
+    }
+
+    /// Links every node that has an accepted version of the file.
+    async fn metalink(&self, mut choices: Vec<Choice<'_>>, agreement: &Agreement<'_>) -> Response {
         let permit = timeout(CHECK_TIMEOUT, self.mirror.file_checks.metalinks.acquire()).await;
         let Ok(_permit) = permit else {
             return self.without_node(Format::Metalink, true);
         };
-        let manifests = self.manifests(choices);
-        // The newest version comes first, because Metalink 4 clients receive no other.
-        let mut by_date = Vec::from_iter(manifests.iter().flatten().copied());
-        let records = self.view.snapshot.records(self.project);
-        by_date.sort_by_key(|manifest| {
-            let position = records.iter().position(|record| record.manifest == **manifest);
-            (Reverse(manifest.content_time), position)
-        });
+
+        // The check may have changed the order.
+        sort_by_version(&mut choices, agreement);
+        let best = choices[0];
+        if agreement.listed(best.name).is_none() {
+            return self.unlisted_metalink(&choices, !agreement.is_listed()).await;
+        }
+
         let mut sources = Sources::default();
-        let mut versions = HashMap::<&String, Option<usize>>::new();
-        for manifest in by_date {
-            if versions.len() < MAX_CHECKS_PER_REQUEST && !versions.contains_key(&manifest.hash) {
-                let mirror = self.mirror;
-                let file = mirror.recorded_file(self.view, self.project, manifest, self.path);
-                // The lookup logs its failure, and the other manifests remain usable.
-                let version = file.await.ok().flatten();
-                versions.insert(&manifest.hash, version.map(|file| sources.add_version(file)));
+        for choice in &choices {
+            if let Some((_, version)) = agreement.accepted(choice.name) {
+                let index = sources.add_version(version.clone());
+                sources.add_link(index, self.link(choice));
+            } else if agreement.accepted(best.name).is_none() && agreement.is_shared(choice.name, best.name) {
+                // The edges disagree, so the document has no hash. A client may still combine ranges.
+                sources.add_link(0, self.link(choice));
             }
         }
-        let mut confirmed = Vec::new();
-        for (choice, manifest) in choices.iter().zip(manifests) {
-            if let Some(Some(version)) = manifest.and_then(|manifest| versions.get(&manifest.hash)) {
-                sources.add_link(*version, self.link(choice));
-                confirmed.push(choice);
-            }
-        }
-        let Some(best) = confirmed.first() else {
-            return self.unconfirmed_metalink(choices, versions.is_empty()).await;
-        };
+
         // The result is not needed: a digest request makes the edge check the file and repair it.
-        _ = timeout(HINT_TIMEOUT, self.version(best)).await;
+        _ = timeout(HINT_TIMEOUT, self.version(&best)).await;
         let response = sources.response(file_name(self.path));
         self.count(response, best.name, best.reason.as_str())
     }
 
-    /// The manifest of each choice. An unconfirmed copy shares that of an equal revision, as clients verify hashes.
-    fn manifests(&self, choices: &[Choice]) -> Vec<Option<&Manifest>> {
-        let agreed = |choice: &Choice| self.view.agreed(choice.name, self.project);
-        let known = choices.iter().filter_map(|choice| Some((self.revision(choice), agreed(choice)?)));
-        let by_revision: HashMap<_, _> = known.collect();
-        let shared = |choice: &Choice| by_revision.get(&self.revision(choice)).copied();
-        Vec::from_iter(choices.iter().map(|choice| agreed(choice).or(shared(choice))))
-    }
-
-    /// Asks the best nodes about a file without a record. The document has a hash only if they all agree.
-    async fn unconfirmed_metalink(&self, choices: &[Choice<'_>], allows_hash: bool) -> Response {
+    /// Asks the best nodes about a file that their manifests lack, such as a retained package.
+    ///
+    /// The document has a hash only if they all agree, and no record contradicts them by omitting the file.
+    async fn unlisted_metalink(&self, choices: &[Choice<'_>], allows_hash: bool) -> Response {
         let asked = &choices[..choices.len().min(MAX_CHECKS_PER_REQUEST)];
         let results = join_all(asked.iter().map(|choice| self.version(choice))).await;
         let outage = results.iter().any(|result| matches!(result, Err(StatusCode::SERVICE_UNAVAILABLE)));
-        let mut found = asked.iter().zip(results).filter_map(|(choice, result)| Some((choice, result.ok()?)));
-        let Some((best, version)) = found.next() else {
+        let found: Vec<_> =
+            asked.iter().zip(results).filter_map(|(choice, result)| Some((choice, result.ok()?))).collect();
+        let Some((best, version)) = found.first() else {
             return self.without_node(Format::Metalink, outage);
         };
-        // A client may combine ranges from all links.
-        let same = choices.iter().filter(|choice| self.revision(choice) == self.revision(best));
-        let mut sources = Sources::unverified(&Vec::from_iter(same.map(|choice| self.link(choice))));
-        if allows_hash && version.sha256.is_some() && found.all(|(_, other)| other.sha256 == version.sha256) {
-            sources.add_version(version);
+
+        // A client may combine ranges from all links. Without a hash, only the time tells versions apart.
+        let is_same = |other: &Version| match version.sha256 {
+            Some(_) => other.content() == version.content(),
+            None => other == version,
+        };
+        let same = found.iter().filter(|(_, other)| is_same(other));
+        let links: Vec<_> = same.map(|(choice, _)| self.link(choice)).collect();
+
+        let mut sources = Sources::unverified(&links);
+        let has_record = choices.iter().any(|choice| self.view.record(choice.name, self.project).is_some());
+        if allows_hash && !has_record && version.sha256.is_some() && links.len() == found.len() {
+            sources.add_version(version.clone());
         }
         let response = sources.response(file_name(self.path));
         self.count(response, best.name, best.reason.as_str())
@@ -340,6 +392,20 @@ impl Lookup<'_> {
             }
         }
     }
+}
+
+/// Puts the nodes with accepted versions first, from the newest version to the oldest.
+fn sort_by_version(choices: &mut [Choice<'_>], agreement: &Agreement<'_>) {
+    choices.sort_by_cached_key(|choice| {
+        let position = agreement.accepted(choice.name).map_or(usize::MAX, |(position, _)| position);
+        (position, agreement.standing(choice.name))
+    });
+}
+
+/// Whether a file's name includes its version or hash, so that an update never replaces its content.
+fn is_immutable(path: &str) -> bool {
+    const SUFFIXES: [&str; 6] = [".deb", ".udeb", ".rpm", ".drpm", ".apk", ".pkg.tar.zst"];
+    path.split('/').any(|part| part == "by-hash") || SUFFIXES.iter().any(|suffix| path.ends_with(suffix))
 }
 
 /// Lists a directory that exists only as a parent of aliases. No single edge needs to have all of them.

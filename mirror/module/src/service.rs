@@ -33,15 +33,15 @@ pub struct Mirror {
     /// The address of the `mirror` listener.
     pub address: Option<SocketAddr>,
     pub observations: Observations,
-    pub prober: Prober,
+    pub prober: Arc<Prober>,
     /// Starts a round of probes early.
     pub probe_now: Notify,
     /// Signals each report.
     pub reported: watch::Sender<()>,
     pub granted: turns::Granted,
+    pub disagreements: crate::disagreements::Findings,
     pub file_checks: redirect::FileChecks,
-    /// Verified roots and pages of manifests, by hash.
-    pub documents: Mutex<BTreeMap<String, bytes::Bytes>>,
+    pub documents: crate::documents::Documents,
     pub redirects: metrics::Redirects,
     pub mqtt: crate::mqtt::Metrics,
     pub geo: RwLock<Geo>,
@@ -73,7 +73,8 @@ fn removal_warnings(old: &Snapshot, new: &Fleet) -> Vec<String> {
     for name in old.fleet.nodes.keys() {
         if !new.nodes.contains_key(name) && old.is_active(name) {
             warnings.push(format!(
-                "removing node {name} does not stop its edge; run `stead mirror revoke {name}`"
+                "removing node {name} stops its edge, which keeps its files and its key; to retire it, also run \
+                 `stead mirror revoke {name}`"
             ));
         }
     }
@@ -95,7 +96,7 @@ impl Mirror {
     pub fn new(host: Host, settings: Settings, listener: &Listener) -> Self {
         let ca = settings.probe_ca.as_ref().map(|file| host.data().join(file));
         Self {
-            prober: Prober::new(host.tasks().clone(), ca),
+            prober: Arc::new(Prober::new(host.tasks().clone(), ca)),
             host,
             settings,
             address: listener.address(),
@@ -103,6 +104,7 @@ impl Mirror {
             probe_now: Default::default(),
             reported: Default::default(),
             granted: Default::default(),
+            disagreements: Default::default(),
             file_checks: Default::default(),
             documents: Default::default(),
             redirects: Default::default(),

@@ -12,6 +12,9 @@ use stead_mirror_fleet::turns::{self, Participant, Policy, Ticket, Turn};
 /// An edge that has not reported for this long loses its slot.
 const REPORT_TIMEOUT_SECS: u64 = 30;
 
+/// A running edge reports more often than this.
+const REPORT_INTERVAL_SECS: u64 = stead_mirror_edge::protocol::MAX_WAIT.as_secs() + 2;
+
 /// The last turn of each project and node. It counts as running until the edge reports it.
 #[derive(Default)]
 pub struct Granted(Mutex<BTreeMap<(String, String), Turn>>);
@@ -54,7 +57,7 @@ impl Mirror {
 
 fn participant(view: &View, project: &str, name: &str, granted: Option<&Turn>) -> Option<Participant> {
     let (snapshot, report) = (&view.snapshot, view.project(name, project)?);
-    view.report_age_secs(name).filter(|age| *age < REPORT_TIMEOUT_SECS)?;
+    let report_age = view.report_age_secs(name).filter(|age| *age < REPORT_TIMEOUT_SECS)?;
 
     let mut this = Participant {
         name: name.into(),
@@ -69,9 +72,13 @@ fn participant(view: &View, project: &str, name: &str, granted: Option<&Turn>) -
     this.age_secs = check.map(|(_, age)| age).or(this.age_secs);
 
     let request = snapshot.last_request(name, project, SyncKind::Normal);
+    // The others must not wait for a request from an edge that is switched off or under maintenance.
+    let is_expected = report_age < REPORT_INTERVAL_SECS
+        && !matches!(view.node_state(name), NodeState::Offline | NodeState::Drained);
     if let Some(turn) = granted {
         (this.details.waiting, this.details.turn) = (None, Some(turn.clone()));
-    } else if this.details.turn.is_none()
+    } else if is_expected
+        && this.details.turn.is_none()
         && this.details.waiting.is_none()
         && request != report.completed_request
     {

@@ -140,6 +140,9 @@ pub struct CopyStatus {
     pub age_secs: Option<u64>,
     /// The last sync request for this copy.
     pub sync_request: u64,
+    /// A node from which this copy still differs after both have scanned the upstream again.
+    #[serde(default)]
+    pub disagrees_with: Option<String>,
 }
 
 /// The state of a published tree.

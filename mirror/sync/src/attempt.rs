@@ -51,6 +51,7 @@ pub enum Source<'a> {
     Adopted,
 }
 
+#[derive(Clone)]
 pub struct Attempt {
     pub shared: Arc<Shared>,
     pub name: String,
@@ -176,6 +177,11 @@ impl Attempt {
                 Err(error) if error.allows_failover() => {
                     tracing::info!(project = self.name, url, %error, "source failed");
                     first_error.get_or_insert(error.context(url));
+                }
+                // The cluster takes this error as proof of an update at the upstream, so no sibling may cause it.
+                Err(error) if error.is(&NO_SPACE) && matches!(source, Source::Fallback(_)) => {
+                    store.discard_downloads()?;
+                    first_error = first_error.map(|first| first.note(error.context(url)));
                 }
                 outcome => return outcome,
             }

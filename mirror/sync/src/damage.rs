@@ -1,7 +1,7 @@
 //! Handles published files that changed on disk. A file is deleted only if it is known to be wrong.
 
 use crate::attempt::Attempt;
-use crate::manifest::{Listing, Lookup, Record};
+use crate::manifest::{Listing, Lookup, Record, has_same_content};
 use crate::published::Published;
 use crate::store::{Store, remove_with_empty_parents};
 use crate::trees::{Trees, invalidate};
@@ -96,10 +96,6 @@ impl Trees {
         }
         Ok(())
     }
-}
-
-fn has_same_content(old: &Record, new: &Record) -> bool {
-    old.sha256 == new.sha256 && old.target() == new.target()
 }
 
 /// Restores a wrong time, deletes wrong content, or marks a suspect file for replacement.

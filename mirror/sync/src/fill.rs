@@ -17,7 +17,7 @@ use stead_mirror_fleet::Sibling;
 pub const DOCUMENTS_PATH: &str = "/_stead/tree/";
 /// In place of a hash, it precedes the hexadecimal path of a file that a sibling found damaged.
 pub const CHECK_PREFIX: &str = "check-";
-const MAX_DOCUMENT_BYTES: u64 = 8 << 20;
+pub const MAX_DOCUMENT_BYTES: u64 = 8 << 20;
 
 /// The URL path of the root or a page of a node's current manifest.
 pub fn document_path(project: &str, hash: &str) -> String {

@@ -14,6 +14,7 @@
 
 use crate::manifest::{is_absent, parents};
 use crate::published::Published;
+use crate::quiet::Quiet;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -103,6 +104,10 @@ pub struct State {
     pub warnings: Vec<String>,
     /// The listed sizes of the files that the upstream's file list named before the upstream had them.
     pub late_files: BTreeMap<String, u64>,
+    /// The files that a file list named as changed, but that the upstream has not changed yet, and since when.
+    pub awaited_files: BTreeMap<String, i64>,
+    /// The evidence that the upstream has finished its update. Without it, the next sync scans.
+    pub quiet: Option<Quiet>,
     /// The hash of the checkpoint, if it describes the files. An earlier release drops it when it saves the state.
     pub checkpoint: Option<u64>,
     /// Whether the stage has the same files as the published tree, and so needs no space of its own.

@@ -89,6 +89,7 @@ def test_files_that_arrive_after_the_file_list_are_published(mirror, upstream, c
     copy()
     mirror.sync()
     assert is_current(mirror.tree, upstream)
+    mirror.sync()
     upstream.write("unlisted", "")
     mirror.sync()
     assert not (mirror.tree / "unlisted").exists(), "the node still scans the upstream"

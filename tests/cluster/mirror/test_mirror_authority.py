@@ -14,7 +14,7 @@ import layouts
 import pytest
 from accounts import own_key, person, piped, policy
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from mirror_sites import Fleet, Mirror, cost
+from mirror_sites import Fleet, Mirror, contents, cost, damage
 from mirrors import endpoint, fetch, free_port, wait_rotation
 from nodes import BINARY, wait_for
 from upstreams import AptClient, AptRepository, SigningKey, Upstream, run
@@ -43,6 +43,18 @@ def hashes(node, path):
     return {element.text for element in document.iterfind(".//{*}hash")}
 
 
+def linked(fleet, path, element="file"):
+    """The edges in a Metalink, in order. dnf reads the element `files`."""
+    document = ElementTree.fromstring(fetch(f"{endpoint(fleet.mirror.node)}/metalink/demo/{path}").text)
+    names = {f"{fleet.url(name)}/{path}": name for name in fleet.ports}
+    return "".join(names[url.text] for url in document.iterfind(f"{{*}}{element}//{{*}}url"))
+
+
+def redirected(fleet, path):
+    names = {f"{fleet.url(name)}/{path}": name for name in fleet.ports}
+    return names[fetch(f"{fleet.mirror.url}/{path}").headers["Location"]]
+
+
 def sha256(content):
     return hashlib.sha256(content).hexdigest()
 
@@ -50,12 +62,13 @@ def sha256(content):
 class MockEdge:
     """Sends chosen reports with the key of a stopped edge, and responds to every HTTP request with its name."""
 
-    def __init__(self, fleet, name):
+    def __init__(self, fleet, name, document_delay=0):
         self.url = f"{endpoint(fleet.mirror.node)}/_stead/edge"
         self.identity = json.loads((fleet.directory / name / "edge.json").read_text())["identity"]
 
         class Handler(http.server.BaseHTTPRequestHandler):
             def do_GET(self):
+                time.sleep(document_delay if self.path.startswith("/_stead/tree/") else 0)
                 self.send_response(200)
                 self.end_headers()
                 self.wfile.write(name.encode())
@@ -159,6 +172,114 @@ def test_a_broken_repository_does_not_leave_metalinks_to_a_lagging_edge(mirror, 
             assert "missing" in mirror.sync("--node", name, check=False).stderr
         wait_rotation(mirror.node, "demo", "abc")
         assert hashes(mirror.node, "dir/file") == {sha256(b"second")}
+
+
+@pytest.mark.parametrize("damaged", ["", "b", "ab"])
+def test_edges_share_files_although_a_status_file_changes_between_their_syncs(mirror, tmp_path, damaged):
+    upstream, size = mirror.upstream, 1 << 20
+    images = ["dir/new.iso", "dir/replaced.iso"]
+    upstream.write("dir/replaced.iso", os.urandom(size))
+    for number in range(1500):
+        upstream.write(f"pages/{number}", str(number))
+
+    with Fleet(mirror, tmp_path, dict.fromkeys("abc", "")) as fleet:
+
+        def sync(name):
+            upstream.write("dir/status", f"before {name}")
+            return cost(upstream, lambda: mirror.sync("--node", name))
+
+        mirror.sync()
+        wait_rotation(mirror.node, "demo", "abc")
+        for path in images:
+            upstream.write(path, os.urandom(size))
+        assert sync("a") > 2 * size and sync("b") > 2 * size
+        for name in damaged:
+            damage(fleet.tree(name) / "dir/new.iso")
+
+        assert sync("c") // size == (1 if damaged == "ab" else 0)
+        assert contents(fleet.tree("c")) == contents(upstream.root)
+        if not damaged:
+            wait_states(mirror.node, a="unconfirmed", b="unconfirmed", c="unconfirmed")
+            for path in images:
+                assert sorted(linked(fleet, path)) == ["a", "b", "c"]
+                assert hashes(mirror.node, path) == {sha256((upstream.root / path).read_bytes())}
+                assert len(fetch(f"{mirror.url}/{path}").headers.get_all("Link")) == 2
+            assert len(linked(fleet, "dir/status")) == 1 and not hashes(mirror.node, "dir/status")
+
+
+def test_apt_gets_a_superseded_index_only_as_a_last_resort(mirror, tmp_path):
+    key = SigningKey(tmp_path / "key")
+    repository = AptRepository(mirror.upstream.root, key)
+    repository.publish()
+    fleet = Fleet(mirror, tmp_path, {"a": "prefixes = '127.0.0.0/8'", "b": "", "c": ""})
+    mirror.configure_apt(key, fleet.tables)
+
+    def revisions(name, url=mirror.url):
+        apt = AptClient(tmp_path / name, url, key)
+        apt.update()
+        return {file.split("+r")[-1][0] for file in apt.download()}
+
+    with fleet:
+        mirror.sync()
+        wait_rotation(mirror.node, "demo", "abc")
+        repository.publish(1)
+        mirror.sync("--node", "b")
+        assert revisions("unconfirmed") == {"0"}
+
+        mirror.sync("--node", "c")
+        assert redirected(fleet, "dists/stable/main/binary-amd64/Packages.xz") in "bc"
+        assert revisions("confirmed") == {"1"}
+        assert fetch(f"{endpoint(mirror.node)}/mirrorlist/demo/").text.split()[2] == f"{fleet.url('a')}/"
+
+        for name in "bc":
+            fleet.edges[name].kill()
+        wait_for(lambda: redirected(fleet, "dists/stable/InRelease") == "a")
+        assert revisions("last-resort") == {"0"}
+
+
+def test_dnf_gets_the_update_of_one_edge_once_the_other_is_out_of_space(mirror, tmp_path):
+    root, index = mirror.upstream.root, "dir/repodata/repomd.xml"
+    run("createrepo_c", "--revision", "1", root / "dir")
+    old = (root / index).read_bytes()
+    new = old.replace(b"<revision>1<", b"<revision>2<")
+    image = os.urandom(2 << 20)
+
+    with Fleet(mirror, tmp_path, {"a": "prefixes = '127.0.0.0/8'\ndisk = '1 MB'", "b": ""}) as fleet:
+        mirror.sync()
+        wait_rotation(mirror.node, "demo", "ab")
+        mirror.upstream.write(index, new)
+        mirror.upstream.write("image.iso", image)
+        mirror.sync("--node", "b")
+        assert (hashes(mirror.node, index), linked(fleet, index, "files")) == ({sha256(old)}, "a")
+        assert (hashes(mirror.node, "image.iso"), linked(fleet, "image.iso")) == ({sha256(image)}, "b")
+        assert redirected(fleet, index) == "a"
+
+        assert "STEAD-0527" in mirror.sync("--node", "a", check=False).stderr
+        wait_for(lambda: hashes(mirror.node, index) == {sha256(old), sha256(new)})
+        assert (linked(fleet, index), linked(fleet, index, "files")) == ("b", "ba")
+        assert (redirected(fleet, index), redirected(fleet, "dir/file")) == ("b", "a")
+
+        base = endpoint(mirror.node)
+        for kind, path in (("metalink", index), ("mirrorlist", "dir/")):
+            config = tmp_path / "dnf.conf"
+            config.write_text(f"[main]\nreposdir={tmp_path}\n[demo]\nname=demo\nproxy=\n{kind}={base}/{kind}/demo/{path}\n")
+            run("dnf", "-c", config, "--installroot", tmp_path / kind, "--releasever", "1", "makecache")
+            assert [file.read_bytes() for file in (tmp_path / kind).rglob("repomd.xml")] == [new]
+
+
+def test_an_edge_that_withholds_its_manifest_barely_delays_requests(mirror, tmp_path):
+    fleet = Fleet(mirror, tmp_path, {"a": "", "b": "trusted = true\nprefixes = '127.0.0.0/8'"})
+    with mirror.edge(tmp_path, "a"):
+        pass
+
+    with contextlib.closing(MockEdge(fleet, "a", document_delay=3)) as mock, mirror.edge(tmp_path, "b"):
+        mirror.sync("--node", "b")
+        mock.report({"hash": "0" * 64, "content_time": int(time.time()) + 100})
+        wait_rotation(mirror.node, "demo", "ab")
+
+        started = time.monotonic()
+        assert (linked(fleet, "dir/file"), redirected(fleet, "dir/file")) == ("b", "b")
+        assert time.monotonic() - started < 3, "each download of the manifest times out after 2 s"
 
 
 def test_files_of_a_held_deletion_are_requested_from_an_edge_that_has_them(mirror, tmp_path):

@@ -53,6 +53,8 @@ def test_a_file_list_replaces_the_scan(mirror, upstream, tmp_path, end):
     layouts.rpm(root / "os", "ab", age=500)
     layouts.file_list(root, end=end)
     mirror.configure("freshness.file = 'fullfiletimelist-demo'\nexclude = 'debug/'")
+    # The second scan shows that the upstream was not in the middle of an update.
+    mirror.sync()
     mirror.sync()
     assert cost(upstream, mirror.sync) < 1000
 

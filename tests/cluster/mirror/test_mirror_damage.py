@@ -160,6 +160,8 @@ def test_random_damage_stays_on_its_edge(mirror, upstream, tmp_path, seed):
             upstream.write(paths[0], rng.randbytes(500).hex())
             advance(upstream)
             mirror.sync("--node", victim)
+            # After this scan, the victim skips its next sync, which would repair most damage before a fill.
+            mirror.sync("--node", victim)
             recorded = manifest(fleet.tree(victim))["hash"]
 
             print(f"round {number}: {fault} on {victim}: {paths}")

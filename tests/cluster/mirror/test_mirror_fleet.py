@@ -1,4 +1,4 @@
-"""Mirror inventory import, registration, drift and placement."""
+"""Mirror inventory import, registration, drift and placement, and edges that disagree, are removed or are offline."""
 
 import base64
 import bz2
@@ -6,19 +6,24 @@ import gzip
 import json
 import pathlib
 import re
+import socket
 import subprocess
+import time
 import tomllib
 import urllib.parse
 import xmlrpc.client
 
 import pytest
 import yaml
+from mirror_sites import Fleet, Mirror, contents, damage
 from mirrors import Edge, apply, fetch, free_port, wait_rotation
 from nodes import BINARY, wait_for
 from upstreams import Upstream, run, write
 
 MANUAL = (pathlib.Path(__file__).parents[3] / "docs/reference/mirror-fleet.md").read_text()
 EXAMPLE = re.search(r"```toml\n(.*?)```", MANUAL, re.DOTALL)[1]
+
+FRESHNESS = "freshness.file = 'TIME'"
 
 SCRIPT = """UPSTREAM="hub.test"
 RSYNC_ARGS=(-a --bwlimit=8M)
@@ -48,6 +53,31 @@ def mirror(tmp_path):
         return json.loads(done.stdout) if "--json" in arguments else done.stdout + done.stderr
 
     return invoke
+
+
+@pytest.fixture
+def site(cluster, tmp_path, monkeypatch):
+    """A member with shortened timers, and an upstream with a freshness file."""
+    monkeypatch.setenv("STEAD_TEST_TIMER_DIVISOR", "20")
+    cluster.settings = f"[mirror]\nprobe_interval_secs = 1\nlisten = '127.0.0.1:{free_port()}'\n"
+    with Upstream(tmp_path) as upstream:
+        upstream.write("TIME", str(int(time.time())))
+        upstream.write("dir/file", "first")
+        yield Mirror(cluster.found("--enable", "mirror"), upstream)
+
+
+def problems(member):
+    nodes = member.json("mirror", "status")["nodes"]
+    return {name: [problem["code"] for problem in node["problems"]] for name, node in nodes.items() if node["problems"]}
+
+
+def last_request(member):
+    return max(node["projects"]["demo"]["sync_request"] for node in member.json("mirror", "status")["nodes"].values())
+
+
+def is_listening(port):
+    with socket.socket() as client:
+        return client.connect_ex(("127.0.0.1", port)) == 0
 
 
 def log_line(path, size):
@@ -240,3 +270,123 @@ def test_an_edge_serves_the_adopted_plan(cluster, tmp_path):
             assert "Content:   demo/hot" in member.run("mirror", "register", "demo").stdout
             assert adopt("cold")
             wait_for(lambda: fetch(f"{url}/cold/file").status == 200, 120, "the edge did not follow the new plan")
+
+            # A node that is removed by mistake gets its placement back.
+            text = member.run("mirror", "show").stdout
+            apply(member, "[fleet]")
+            wait_for(lambda: not is_listening(port))
+            apply(member, text)
+            wait_for(lambda: is_listening(port) and fetch(f"{url}/cold/file").status == 200)
+
+
+def test_an_edge_that_synced_too_early_scans_again(site, tmp_path):
+    with Fleet(site, tmp_path, {"a": "", "b": ""}, FRESHNESS) as fleet:
+        site.sync("--node", "a")
+        site.upstream.write("dir/file", "second")
+        site.sync("--node", "b")
+        wait_for(lambda: (fleet.tree("a") / "dir/file").read_text() == "second")
+        wait_for(lambda: site.node.json("mirror", "status")["manifests"]["a"]["demo"]["state"] == "confirmed")
+        assert not problems(site.node)
+
+
+@pytest.mark.parametrize("settings", [FRESHNESS, ""])
+def test_a_lasting_disagreement_is_a_problem_on_every_member(cluster, site, tmp_path, settings):
+    cluster.settings = "[mirror]\nprobe_interval_secs = 1\n"
+    members = [site.node, cluster.add("--enable", "mirror")]
+    cluster.settle()
+    # The file is too large to be a sample, which the monitor would take for damage.
+    site.upstream.write("image", bytes(5 << 20))
+
+    def is_reported():
+        # Without a freshness file, only further syncs show that the difference is not a delay.
+        if not settings:
+            site.sync()
+        time.sleep(1)
+        return problems(site.node)
+
+    with Fleet(site, tmp_path, {name: "sponsor = 'One'" for name in "abc"}, settings):
+        for name in "bc":
+            site.sync("--node", name)
+        # No scan notices this change, so the edges differ as if they reached different servers.
+        damage(site.upstream.root / "image")
+        site.sync("--node", "a")
+
+        wait_for(is_reported)
+        for member in members:
+            wait_for(lambda member=member: problems(member) == {"a": [529]})
+            assert "demo/image still differs from node b" in member.run("doctor", check=False).stdout
+            assert 'stead_mirror_disagrees{project="demo",node="a"} 1' in member.metrics()
+        wait_rotation(site.node, "demo", "abc")
+
+        site.sync("--checksum")
+        wait_for(lambda: not any(map(problems, members)))
+
+
+def test_a_changing_status_file_and_other_filters_cause_no_problem(site, tmp_path):
+    # The daemon rewrites the file for each connection.
+    script = tmp_path / "rewrite"
+    script.write_text(f"#!/bin/sh\ndate +%s%N > {tmp_path}/next && mv {tmp_path}/next {site.upstream.root}/status\n")
+    script.chmod(0o755)
+    site.upstream.configure(f"pre-xfer exec = {script}")
+    nodes = {"a": "", "b": "", "c": "projects = 'demo:small'", "d": "projects = 'demo/dir'"}
+    with Fleet(site, tmp_path, nodes, f"{FRESHNESS}\nvariant.small.exclude = 'dir/'") as fleet:
+        request = site.node.json("mirror", "sync")["request"]
+        wait_for(lambda: last_request(site.node) > request, otherwise="the edges did not scan again")
+        rescan = last_request(site.node)
+
+        # This is longer than the pause between two rescans.
+        deadline = time.monotonic() + 18
+        while time.monotonic() < deadline:
+            assert not problems(site.node)
+            time.sleep(0.5)
+        assert last_request(site.node) == rescan
+        assert (fleet.tree("a") / "status").read_text() != (fleet.tree("b") / "status").read_text()
+        others = [site.node.json("mirror", "status")["nodes"][name] for name in "cd"]
+        assert [node["projects"]["demo"]["sync_request"] for node in others] == [request, request]
+
+
+def test_a_removed_edge_stops_serving_until_it_is_added_back(site, tmp_path):
+    with Fleet(site, tmp_path, {"a": "", "b": ""}) as fleet:
+        site.sync()
+        ports = [*fleet.ports["a"], *fleet.ports["b"]]
+        fleet.edges["b"].stop()
+        site.configure()
+        fleet.edges["b"].start()
+        log = tmp_path / "b.log"
+        wait_for(lambda: "not in the fleet file" in log.read_text() and not any(map(is_listening, ports)))
+        assert list(site.node.json("mirror", "status")["details"]) == ["local"]
+
+        # The edge remembers its removal without the cluster.
+        site.node.stop()
+        fleet.edges["b"].stop()
+        log.write_text("")
+        fleet.edges["b"].start()
+        wait_for(lambda: "cannot poll the cluster" in log.read_text())
+        assert not any(map(is_listening, ports))
+        assert contents(fleet.tree("a")) == contents(fleet.tree("b")) == contents(site.upstream.root)
+
+        site.upstream.hang()
+        site.start()
+        fleet.configure("")
+        wait_rotation(site.node, "demo", "ab")
+        assert all(map(is_listening, ports)) and fetch(f"{fleet.url('b')}/dir/file").text == "first"
+        site.upstream.resume()
+
+
+def test_a_sync_does_not_wait_for_offline_and_drained_edges(site, tmp_path):
+    with Fleet(site, tmp_path, {"a": "", "b": "", "c": "drain = true"}) as fleet:
+        site.sync("--node", "c")
+        for name in "bc":
+            fleet.edges[name].kill()
+        wait_for(lambda: "b" in problems(site.node))
+
+        results = site.node.json("mirror", "sync", "--wait", "--timeout", "20s")["results"]
+        assert {result["node"]: result["skipped"] for result in results} == {"a": False, "b": True, "c": True}
+        assert "timed out" not in str(results)
+        failed = site.sync("--node", "b", check=False)
+        assert failed.returncode == 1 and "offline" in failed.stderr
+
+        site.upstream.write("dir/file", "second")
+        assert "skipped demo on b" in site.sync().stderr
+        fleet.edges["b"].start()
+        wait_for(lambda: contents(fleet.tree("b")) == contents(site.upstream.root))

@@ -2,6 +2,7 @@
 
 import gzip
 import hashlib
+import json
 import os
 import random
 import shutil
@@ -9,6 +10,7 @@ import signal
 import subprocess
 import time
 
+import layouts
 import pytest
 from mirror_sites import (
     EMPTY,
@@ -151,6 +153,9 @@ def test_freshness_check_and_repair(mirror, upstream):
     mirror.configure("freshness.file = 'stamp'")
     mirror.sync()
     upstream.write("stamp", "1")
+    upstream.write("news", "")
+    # The second scan finds no change.
+    mirror.sync()
     mirror.sync()
     readme = mirror.tree / "readme"
     upstream.write("readme", "two")
@@ -166,6 +171,97 @@ def test_freshness_check_and_repair(mirror, upstream):
     damage(readme)
     mirror.sync()
     assert readme.read_text() == "new"
+
+
+def test_content_that_follows_its_freshness_file_is_not_skipped(mirror, upstream):
+    def arrives(path):
+        upstream.write(path, "late")
+        mirror.sync()
+        return (mirror.tree / path).exists()
+
+    upstream.write("TIME", "1")
+    mirror.configure("freshness.file = 'TIME'")
+    mirror.sync()
+    assert arrives("first")
+    mirror.node.kill()
+    mirror.start()
+    assert arrives("second")
+
+    # The upstream pauses for several scans after writing the file.
+    upstream.write("TIME", "2")
+    for _ in range(3):
+        mirror.sync()
+    assert arrives("third")
+
+    # A heartbeat is no change, and a restart keeps the result of the scan.
+    upstream.write("lastsync", "1")
+    mirror.sync()
+    mirror.node.stop()
+    mirror.start()
+    assert not arrives("fourth")
+
+    # Earlier releases stored no result.
+    mirror.node.stop()
+    file = mirror.root / "work/demo/state.json"
+    state = json.loads(file.read_text())
+    del state["quiet"]
+    file.write_text(json.dumps(state))
+    mirror.start()
+    assert arrives("fifth")
+
+
+def test_an_upstream_that_pauses_within_its_update_is_scanned_again(cluster, upstream, monkeypatch):
+    monkeypatch.setenv("STEAD_TEST_TIMER_DIVISOR", "20")
+    mirror = Mirror(cluster.found("--enable", "mirror"), upstream)
+    upstream.write("TIME", "1")
+    mirror.configure("freshness.file = 'TIME'")
+    for _ in range(3):
+        mirror.sync()
+
+    upstream.write("rest", "late")
+    wait_for(lambda: mirror.sync() and (mirror.tree / "rest").exists(), 60)
+
+
+def test_a_file_that_follows_its_file_list_is_fetched_without_a_scan(mirror, upstream):
+    layouts.file_list(upstream.root)
+    mirror.configure("freshness.file = 'fullfiletimelist-demo'")
+    mirror.sync()
+
+    # Neither a size nor a checksum reveals that the upstream still has the old version.
+    old = shutil.copy2(upstream.root / "readme", upstream.directory / "old")
+    upstream.write("readme", "two")
+    layouts.file_list(upstream.root)
+    new = (upstream.root / "readme").rename(upstream.directory / "new")
+    old.rename(upstream.root / "readme")
+    mirror.sync()
+
+    # The next list does not name the file as changed again.
+    listing = upstream.root / "fullfiletimelist-demo"
+    upstream.write("other", "")
+    upstream.write(listing.name, listing.read_text().replace("[Files]\n", "[Files]\n1\tf\t0\tother\n"))
+    mirror.sync()
+    assert (mirror.tree / "other").exists() and (mirror.tree / "readme").read_text() == "one"
+
+    new.rename(upstream.root / "readme")
+    upstream.write("unlisted", "")
+    mirror.sync()
+    assert (mirror.tree / "readme").read_text() == "two" and not (mirror.tree / "unlisted").exists()
+
+
+def test_an_index_that_follows_its_release_file_is_fetched_over_http(mirror, upstream, key):
+    AptRepository(upstream.root, key).publish()
+    path = "dists/stable/main/binary-amd64/Packages.gz"
+    index = (upstream.root / path).read_bytes()
+    for file in list(upstream.root.glob("dists/**/*")):
+        if file.is_file() and file.read_bytes() == index:
+            file.unlink()
+    mirror.configure_apt(key)
+    mirror.sync()
+    assert not (mirror.tree / path).exists()
+
+    upstream.write(path, index)
+    mirror.sync()
+    assert (mirror.tree / path).read_bytes() == index
 
 
 def test_damaged_files_are_replaced(mirror, upstream):
@@ -306,6 +402,7 @@ def test_apt_signatures_and_filters(mirror, upstream, key, tmp_path):
     mirror.configure_apt(key, "apt.architectures = 'amd64'")
     mirror.sync()
     assert not [path for path in contents(mirror.tree) if "arm64" in path or "testing" in path]
+    mirror.sync()
     upstream.http_requests.clear()
     mirror.sync()
     assert len(upstream.http_requests) == 3

@@ -12,7 +12,7 @@ fn manifest(hash: &str) -> Manifest {
 }
 
 /// Each vote is a node, its hash, and the age of its sync in seconds. `a` and `a2` share a network.
-fn fleet(recorded: &[&str], votes: &[(&str, &str, u64)]) -> View {
+pub fn fleet(recorded: &[&str], votes: &[(&str, &str, u64)]) -> View {
     let nodes = json!({"a": {"asn": [1]}, "a2": {"asn": [1]}, "b": {}, "hub": {"trusted": true}});
     let file = json!({"project": {"p": {}}, "node": nodes});
     let mut snapshot = Snapshot::default();
@@ -40,7 +40,7 @@ fn fleet(recorded: &[&str], votes: &[(&str, &str, u64)]) -> View {
     View { snapshot: Arc::new(snapshot), observations: Arc::new(observations.collect()), now, now_secs: 0 }
 }
 
-fn claim_of<'a>(view: &'a mut View, node: &str) -> &'a mut Claim {
+pub fn claim_of<'a>(view: &'a mut View, node: &str) -> &'a mut Claim {
     let observation = Arc::make_mut(&mut view.observations).get_mut(node).unwrap();
     &mut Arc::make_mut(&mut observation.claims).get_mut("p").unwrap().1
 }

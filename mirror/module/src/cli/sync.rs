@@ -15,6 +15,10 @@ use stead_runtime::Clock;
 const POLL: Duration = Duration::from_millis(250);
 /// The command stops waiting for a node that has not reported for this long.
 const REPORT_TIMEOUT_SECS: u64 = 60;
+/// A running edge reports at least every 10 s, and at once after a request.
+const DOWN_TIMEOUT_SECS: u64 = 15;
+/// The time for an edge that fails probes to react to the request.
+const RESPONSE_TIMEOUT_SECS: u64 = 3;
 /// Lets an edge that has just started enrol.
 const ENROLMENT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -25,14 +29,16 @@ Examples:
   stead mirror sync --node ams
   stead mirror sync demo --confirm-deletion --wait
 
-Without --full or --checksum, a sync stops if the freshness file is unchanged.")]
+Without --full or --checksum, a sync may skip the scan if the freshness file is
+unchanged. --wait skips offline and drained nodes if another node has synced
+the project.")]
 pub struct Args {
     /// The project [default: all]
     project: Option<String>,
     /// Sync only on this node
     #[arg(long)]
     node: Option<String>,
-    /// Wait for the result; exit with 1 if a node fails or is offline
+    /// Wait for the result; exit with 1 if a sync fails
     #[arg(long)]
     wait: bool,
     /// Stop waiting after this long, such as 30m; the sync continues
@@ -56,6 +62,8 @@ struct Outcome {
     files: u64,
     bytes: u64,
     error: Option<Failure>,
+    /// Whether the error does not count, because the node is out of rotation and another one has synced.
+    skipped: bool,
     warnings: Vec<String>,
 }
 
@@ -82,7 +90,7 @@ pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
         true => output::json(&serde_json::json!({ "results": outcomes })),
         false => outcomes.iter().for_each(print),
     }
-    let failed = outcomes.iter().any(|outcome| outcome.error.is_some());
+    let failed = outcomes.iter().any(|outcome| outcome.error.is_some() && !outcome.skipped);
     Ok(if failed { FAILED } else { OK })
 }
 
@@ -94,6 +102,9 @@ fn print(outcome: &Outcome) {
     }
     match &outcome.error {
         None => output::line(format_args!("Synced {copy}: {files}, {size}")),
+        Some(error) if outcome.skipped => {
+            output::notice(format_args!("warning: skipped {copy}: {}", output::escape_line(&error.message)));
+        }
         Some(error) => {
             output::notice(Failure { message: format!("{copy}: {}", error.message), ..error.clone() })
         }
@@ -117,7 +128,14 @@ async fn wait(
             let node = status.nodes.get(name).filter(|node| node.projects.contains_key(project));
             let report = node.and_then(|node| node.project_report(project));
             let finished = node.and_then(|node| final_report(node, project, requested.request));
-            let error = match (finished, reason_to_stop(node, project, waited, timeout)) {
+            let state = node.map(|node| node.state);
+            let is_drained = state == Some(NodeState::Drained);
+            let reason = match is_drained && is_synced(&outcomes, project) {
+                true => Some(errors::failure(&errors::UNFINISHED, "the node is drained")),
+                false => reason_to_stop(node, project, waited, timeout),
+            };
+
+            let error = match (finished, reason) {
                 (Some(report), _) => (report.error.as_ref())
                     .map(|error| Failure::new(Code(error.code), &error.message).next(&error.next)),
                 (None, Some(failure)) => Some(failure),
@@ -132,6 +150,7 @@ async fn wait(
                 project: project.clone(),
                 files: report.map_or(0, |report| report.files),
                 bytes: report.map_or(0, |report| report.bytes),
+                skipped: error.is_some() && (is_drained || state == Some(NodeState::Offline)),
                 error,
                 warnings: status
                     .copy_details(name, project)
@@ -144,7 +163,17 @@ async fn wait(
         progress::message(&spinner, &format!("{done} finished, {left} remaining, {size} received"));
     }
     spinner.finish_and_clear();
+
+    // The command must not succeed for a project that no node has synced.
+    for index in 0..outcomes.len() {
+        let has_synced = is_synced(&outcomes, &outcomes[index].project);
+        outcomes[index].skipped &= has_synced;
+    }
     Ok(outcomes)
+}
+
+fn is_synced(outcomes: &[Outcome], project: &str) -> bool {
+    outcomes.iter().any(|outcome| outcome.project == project && outcome.error.is_none())
 }
 
 fn final_report<'a>(node: &'a wire::NodeStatus, project: &str, request: u64) -> Option<&'a ProjectReport> {
@@ -166,9 +195,16 @@ fn reason_to_stop(
         return Some(unfinished("the project is no longer assigned to the node".into()));
     };
     let silence = node.report_age_secs.unwrap_or(waited.as_secs());
+    // An edge that fails probes may still reach the cluster and sync, so it must be silent too.
+    let is_down = node.state == NodeState::Offline
+        && waited.as_secs() >= RESPONSE_TIMEOUT_SECS
+        && silence >= waited.as_secs().min(DOWN_TIMEOUT_SECS);
+
     if matches!(node.state, NodeState::Unenrolled | NodeState::Revoked) && waited >= ENROLMENT_TIMEOUT {
         let next = "enrol it with `stead mirror token NODE`, or remove it from the fleet file";
         Some(unfinished(format!("the node is {}", node.state.name())).next(next))
+    } else if is_down {
+        Some(unfinished("the node is offline, and syncs when it reconnects".into()))
     } else if silence >= REPORT_TIMEOUT_SECS {
         Some(unfinished(format!("the node has not reported for {}", output::duration(silence))))
     } else if node.project_report(project).is_none() && waited.as_secs() >= REPORT_TIMEOUT_SECS {
@@ -202,6 +238,16 @@ mod tests {
     fn reason(node: &wire::NodeStatus, waited_secs: u64) -> Option<String> {
         reason_to_stop(Some(node), "demo", Duration::from_secs(waited_secs), None)
             .map(|failure| failure.message)
+    }
+
+    #[test]
+    fn the_wait_ends_early_for_an_offline_node_unless_it_reports() {
+        let offline = |age| wire::NodeStatus { state: NodeState::Offline, ..node(Some("demo"), Some(age)) };
+        assert_eq!(reason(&offline(8), 2), None);
+        assert!(reason(&offline(8), 3).unwrap().contains("offline"));
+
+        assert_eq!(reason(&offline(10), 3600), None);
+        assert!(reason(&offline(15), 3600).unwrap().contains("offline"));
     }
 
     #[test]

@@ -128,6 +128,11 @@ pub fn is_same(a: Option<&Record>, b: Option<&Record>) -> bool {
     a.map(identity) == b.map(identity)
 }
 
+/// Whether two hashed records have the same bytes or link target.
+pub fn has_same_content(a: &Record, b: &Record) -> bool {
+    a.sha256 == b.sha256 && a.target() == b.target()
+}
+
 /// Whether an error means that a path does not exist.
 pub fn is_absent(error: &std::io::Error) -> bool {
     use ErrorKind::{InvalidFilename, NotADirectory, NotFound};

@@ -70,6 +70,11 @@ impl Root {
         self.0.get(self.last_start(Included(path))).map(String::as_str)
     }
 
+    /// The first path of each page, in order.
+    pub fn starts(&self) -> impl Iterator<Item = &Path> {
+        self.0.keys().map(PathBuf::as_path)
+    }
+
     pub(crate) fn last_start(&self, end: Bound<&Path>) -> &Path {
         let page = self.0.range::<Path, _>((Unbounded, end)).next_back();
         page.map_or(Path::new(""), |(start, _)| start)

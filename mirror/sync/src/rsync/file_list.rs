@@ -92,6 +92,18 @@ impl FileChanges {
         }
     }
 
+    /// Adds the files that earlier lists named without effect. Returns all requested paths, and when each was named.
+    pub fn add_awaited(&mut self, awaited: &BTreeMap<String, i64>, now: i64) -> BTreeMap<Key, i64> {
+        let mut requested: BTreeMap<_, _> = self.changed.iter().map(|path| (path.clone(), now)).collect();
+        for (path, since) in awaited {
+            let path = Key::from(Path::new(path));
+            if !self.removed.contains(&path) && self.changed.insert(path.clone()) {
+                requested.insert(path, *since);
+            }
+        }
+        requested
+    }
+
     pub fn retain(&mut self, keep: impl Fn(&Path) -> bool) {
         self.changed.retain(|path| keep(path));
         self.removed.retain(|path| keep(path));

@@ -7,7 +7,7 @@ mod stamps;
 mod subtrees;
 
 pub use file_list::FileChanges;
-pub use stamps::{Stamps, stamp_date};
+pub use stamps::{Stamps, is_stamp, stamp_date};
 
 use crate::attempt::Attempt;
 use crate::error::Result;
@@ -91,7 +91,8 @@ impl<'a> Rsync<'a> {
         self.copy_listed(store, paths, &store.source, &["--ignore-times".into()])
     }
 
-    fn copy_listed<'p>(
+    /// Like [`Self::copy_files`], but into any directory.
+    pub fn copy_listed<'p>(
         &mut self,
         store: &Store,
         paths: impl IntoIterator<Item = &'p Key>,
@@ -128,7 +129,8 @@ impl<'a> Rsync<'a> {
         command.args(store.live.exists().then_some("--fuzzy"));
         command.args(project.bandwidth_limit.map(|rate| format!("--bwlimit={}", rate.0.div_ceil(1024))));
         command.arg("--partial-dir").arg(store.partial());
-        for known in [&store.live, &store.embargoed()].into_iter().filter(|known| known.exists()) {
+        let bases = [store.live.clone(), store.embargoed(), crate::prefetch::prefetched(store)];
+        for known in bases.iter().filter(|known| known.exists()) {
             command.arg("--link-dest").arg(known);
         }
         Ok(command)

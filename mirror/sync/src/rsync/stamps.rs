@@ -5,6 +5,7 @@ use crate::dates::is_future;
 use crate::error::Result;
 use crate::manifest::{Key, Lookup, hash_path, parent, resolve};
 use crate::store::{Store, remove};
+use crate::trace::is_trace;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,6 +17,12 @@ pub const HEARTBEATS: [&str; 6] =
 const MAX_NUMBER_BYTES: u64 = 64;
 /// September 2001. A smaller number is a counter, not a time.
 const MIN_TIME: i64 = 1_000_000_000;
+
+/// Whether a file only states the age or origin of a copy. Such files change and differ without the content.
+pub fn is_stamp(project: &Project, path: &Path) -> bool {
+    let mut stamps = HEARTBEATS.into_iter().chain(project.freshness.file.as_deref());
+    is_trace(path) || stamps.any(|stamp| path == Path::new(stamp))
+}
 
 /// The source's stamps, in a scratch directory.
 #[derive(Default)]

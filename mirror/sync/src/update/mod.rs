@@ -7,10 +7,13 @@ use crate::apt::Suites;
 use crate::attempt::{Attempt, Source};
 use crate::dates::check_order;
 use crate::error::{Error, Result, bail};
+use crate::manifest::{Key, Listing, Lookup, is_same};
 use crate::plan::Inputs;
+use crate::quiet::Quiet;
 use crate::rsync::{FileChanges, Rsync, Stamps, stamp_date};
 use crate::store::{Reach, Store, Tree, remove};
 use crate::trees::Trees;
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use stead_mirror_fleet::Manifest;
@@ -33,6 +36,8 @@ pub struct Update<'a> {
     suites: Option<Suites>,
     inputs: Inputs,
     reach: Reach,
+    /// Whether the sync has published more than stamps.
+    has_new_content: bool,
 }
 
 impl<'a> Update<'a> {
@@ -51,6 +56,7 @@ impl<'a> Update<'a> {
             suites: None,
             inputs: Inputs::new(attempt, store, matches!(source, Source::Adopted)),
             reach: Reach::default(),
+            has_new_content: false,
         };
         let has_changes = update.check(store);
         store.state.has_whole_seconds |= update.rsync.has_whole_seconds;
@@ -60,6 +66,7 @@ impl<'a> Update<'a> {
         if !must_check && !has_changes.clone()? {
             return Ok(None);
         }
+
         let is_recent = update.is_recent(store);
         // Until this sync succeeds, the checkpoint may not describe the files.
         let checkpoint = store.state.checkpoint.take();
@@ -67,17 +74,30 @@ impl<'a> Update<'a> {
         let mut trees = Trees::load(&store.work);
         trees.hashes.cancel = attempt.cancel.clone();
         trees.is_current = checkpoint.is_some() && trees.id == checkpoint;
-        let changes = update.known_changes(store).filter(|_| is_recent && trees.is_current);
+
+        let mut changes = update.known_changes(store).filter(|_| trees.is_current);
+        let requested =
+            changes.as_mut().map(|changes| changes.add_awaited(&store.state.awaited_files, update.started));
+        let quiet = update.quiet(store, changes.is_some());
+        let may_omit_scan =
+            quiet.as_ref().is_some_and(|quiet| quiet.is_listed || quiet.allows_skip(update.started));
+        let changes = changes.filter(|_| is_recent && may_omit_scan);
         let is_full = changes.is_none();
+
+        let before = trees.source.clone();
         let transferred = match has_changes {
             Ok(_) => update.transfer(store, &mut trees, changes),
             Err(error) => trees.check_published(store, attempt).and(Err(error)),
         };
         let outcome = transferred.and_then(|()| update.publish(store, &mut trees));
         store.state.has_whole_seconds |= update.rsync.has_whole_seconds;
+
         // Even after a failure, the hashes are worth keeping.
         let saved = trees.save(store).inspect_err(|error| tracing::warn!(%error, "cannot save the manifest"));
         if outcome.is_ok() {
+            store.state.awaited_files =
+                update.awaited_files(requested.unwrap_or_default(), &before, &trees.source)?;
+            store.state.quiet = quiet.map(|quiet| update.record_result(quiet, is_full));
             store.state.checkpoint = saved.ok();
             update.finish(store, is_full)?;
         }
@@ -86,6 +106,45 @@ impl<'a> Update<'a> {
 
     fn marker(&self) -> Option<u64> {
         self.suites.as_ref().map_or(self.stamps.marker, Suites::marker)
+    }
+
+    /// The record of the earlier syncs under the source's marker, or a new one.
+    fn quiet(&self, store: &Store, knows_changes: bool) -> Option<Quiet> {
+        let marker = self.marker()?;
+        // An earlier release published its marker without a record, and did not keep the paths of that update.
+        let is_new = store.state.tree.as_ref().is_none_or(|tree| tree.marker != Some(marker));
+
+        let known = store.state.quiet.clone().filter(|quiet| quiet.marker == marker);
+        let mut quiet = known.unwrap_or_else(|| Quiet::new(marker, is_new, self.started));
+        quiet.is_listed &= knows_changes;
+        Some(quiet)
+    }
+
+    fn record_result(&self, mut quiet: Quiet, is_full: bool) -> Quiet {
+        if self.has_new_content || self.rsync.has_changed {
+            quiet.record_change(self.attempt.shared.now());
+        } else if matches!(self.source, Source::Upstream) && (is_full || quiet.is_listed) {
+            quiet.record_unchanged_scan(self.started);
+        }
+        quiet
+    }
+
+    /// The requested files that have not changed. A list also names files that only gained a hard link, so they expire.
+    fn awaited_files(
+        &self,
+        requested: BTreeMap<Key, i64>,
+        before: &Listing,
+        after: &Listing,
+    ) -> Result<BTreeMap<String, i64>> {
+        let mut awaited = BTreeMap::new();
+        for (path, since) in requested {
+            let is_unchanged = is_same(before.get(&path)?.as_deref(), after.get(&path)?.as_deref());
+            let is_expired = self.started.abs_diff(since) >= FULL_SYNC_INTERVAL_SECS;
+            if is_unchanged && !is_expired && !after.is_dir(&path)? {
+                awaited.extend(path.to_str().map(|path| (path.to_owned(), since)));
+            }
+        }
+        Ok(awaited)
     }
 
     /// Whether the last sync succeeded with these settings, and all files were compared within the last day.
@@ -143,7 +202,8 @@ impl<'a> Update<'a> {
         }
         let is_unchanged =
             self.marker().is_some() && published.is_some_and(|tree| tree.marker == self.marker());
-        let is_current = is_unchanged && self.is_recent(store) && self.stamps.changed.is_empty();
+        let is_quiet = self.quiet(store, false).is_some_and(|quiet| quiet.allows_skip(self.started));
+        let is_current = is_unchanged && is_quiet && self.is_recent(store) && self.stamps.changed.is_empty();
         Ok(!is_current || self.expected.is_some())
     }
 

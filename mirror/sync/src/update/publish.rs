@@ -4,12 +4,14 @@ use super::{Outcome, Update};
 use crate::attempt::{Source, filters_hash, settings_hash};
 use crate::error::{Error, MASS_DELETION, Result, bail};
 use crate::index::ChecksumCache;
-use crate::manifest::Listing;
+use crate::manifest::{Key, Listing, Lookup, has_same_content};
 use crate::plan::{Plan, summarize};
 use crate::published::Published;
+use crate::rsync::is_stamp;
 use crate::store::{Store, Tree};
 use crate::trace::{self, Trace};
 use crate::trees::Trees;
+use std::collections::BTreeSet;
 
 const MAX_WARNINGS: usize = 20;
 
@@ -115,8 +117,31 @@ impl Update<'_> {
         Ok(())
     }
 
-    fn commit(&self, store: &mut Store, trees: &mut Trees, listing: Listing, mut tree: Tree) -> Result {
-        if store.live.exists() && listing.differences(&trees.live)?.is_empty() {
+    /// Whether two trees differ in more than their stamps, directories and times.
+    fn changes_content(&self, paths: &BTreeSet<Key>, old: &Listing, new: &Listing) -> Result<bool> {
+        for path in paths {
+            let is_freshness_file = self.stamps.file.as_deref() == Some(&**path);
+            if is_freshness_file || is_stamp(&self.attempt.job.project, path) {
+                continue;
+            }
+
+            let old = old.get(path)?.unwrap_or_default();
+            let new = new.get(path)?.unwrap_or_default();
+            if !has_same_content(&old, &new) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn commit(&mut self, store: &mut Store, trees: &mut Trees, listing: Listing, mut tree: Tree) -> Result {
+        let changed = store.live.exists().then(|| listing.differences(&trees.live)).transpose()?;
+        self.has_new_content = match &changed {
+            Some(paths) => self.changes_content(paths, &trees.live, &listing)?,
+            None => true,
+        };
+
+        if changed.is_some_and(|paths| paths.is_empty()) {
             // A newly superseded file needs a generation to expire with.
             tree.generation = tree.superseded.values().copied().fold(tree.generation, u64::max);
             store.state.tree = Some(tree);

@@ -5,6 +5,7 @@ use crate::attempt::{Attempt, Source};
 use crate::error::Result;
 use crate::fill::fill;
 use crate::manifest::{Key, Listing, Lookup, parent};
+use crate::prefetch::prefetch;
 use crate::rsync::{FileChanges, Rsync, literal};
 use crate::store::{Reach, Store, Tree, remove};
 use crate::trees::Trees;
@@ -16,6 +17,10 @@ impl Update<'_> {
         trees: &mut Trees,
         changes: Option<FileChanges>,
     ) -> Result {
+        if matches!(self.source, Source::Upstream) && self.suites.is_none() {
+            prefetch(self.attempt, store, trees)?;
+        }
+
         if changes.is_some() {
             trees.refresh_published(store)?;
         }

@@ -27,7 +27,8 @@ const ABOUT: &str = "`cargo xtask bench mirror`. Unless `STEAD_BIN` is set, it c
     loopback, each on one core. Figures are per second of server CPU time, and the median of nine alternating \
     rounds. HTTPS is TLS 1.3 with AES-128-GCM. An update adds hard links to 25 MiB of packages, replaces a 40 MiB \
     image with one that is 90% equal, and adds 5 MiB. Its control is `rsync -aH --fuzzy --delete-delay \
-    --delay-updates`. Sync times are the median of three rounds with a warm cache.";
+    --delay-updates`. Sync times are the median of three rounds with a warm cache. \
+    The no-change check follows a scan that found no change, which it does not include.";
 
 /// `cargo xtask bench mirror [--part NAME]...`. Only a run of all parts updates the docs.
 pub fn run(mut args: Args) -> Outcome {
