@@ -47,6 +47,14 @@ pub enum ClusterError {
     /// Another node's release is too old for a rolling upgrade. The message names the next step.
     #[error("{0}")]
     Outdated(String),
+    /// This node was approved, but has stopped catching up.
+    #[error("the join is incomplete: {cause}")]
+    JoinStalled {
+        /// The cause, as far as this node can tell.
+        cause: String,
+        /// The next step for the operator.
+        next: String,
+    },
     /// The operation is not allowed in the current state.
     #[error("{0}")]
     Refused(String),

@@ -62,7 +62,7 @@ pub use integrity::Quarantine;
 pub use introduction::{NotFound, find_at};
 pub use join::{JoinOptions, Joined, PendingJoin, join};
 pub use last_known::{KnownMember, LastKnown, UnappliedWal, last_known, last_wal_event};
-pub use membership::{NodeStatus, PeerHandler, RequiredFeatures, Survival};
+pub use membership::{CONNECT_STEP, NodeStatus, PeerHandler, RequiredFeatures, StalledJoin, Survival};
 pub use mesh::{
     Adapter, AdapterSource, Guest, GuestHandler, GuestStream, LinkState, LinkStatus, Relay, RelayError,
     Traffic, UPGRADE_STEP,

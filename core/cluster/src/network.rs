@@ -98,8 +98,12 @@ impl Link {
 
     /// Whether a node is installing a snapshot. It handles no other Raft request meanwhile.
     pub fn is_snapshot_receiver(&self, node: &NodeId) -> bool {
-        let offered = self.receivers.lock().contains_key(node);
-        offered || self.heard.lock().contains(node)
+        self.is_sending_snapshot(node) || self.heard.lock().contains(node)
+    }
+
+    /// Whether this node is sending a snapshot to a node.
+    pub fn is_sending_snapshot(&self, node: &NodeId) -> bool {
+        self.receivers.lock().contains_key(node)
     }
 
     /// The views of the snapshot that a node is being offered.

@@ -27,6 +27,9 @@ pub struct RepairProgress {
     /// The node is installing a snapshot.
     #[serde(default, rename = "taking")]
     pub installing_snapshot: bool,
+    /// The log lines of that snapshot that have arrived, and their total.
+    #[serde(default)]
+    pub snapshot_lines: (u64, u64),
 }
 
 impl RepairProgress {

@@ -34,7 +34,8 @@ impl Node {
         Ok(self.state.ticket().await?)
     }
 
-    /// Approves the join request with this code, and returns the new member's id.
+    /// Admits the node that shows this code, and returns its id. It does not wait for that node, whose own start
+    /// returns once it has caught up.
     pub async fn approve(&self, code: &str) -> Result<String, Failure> {
         Ok(self.state.approve(code).await?)
     }

@@ -137,6 +137,7 @@ pub(super) async fn start_raft(
         ClusterError::Outdated(reason) => {
             Failure::new(codes::CLUSTER, reason).next(stead_cluster::UPGRADE_STEP)
         }
+        ClusterError::JoinStalled { ref next, .. } => Failure::new(codes::CLUSTER, e.to_string()).next(next),
         // As it is asked for: nobody is to start it again.
         e @ ClusterError::Stopped => {
             Failure { exit: failure::OK, ..Failure::new(codes::START, e.to_string()) }

@@ -57,7 +57,8 @@ async fn admit(host: &Host) -> Result<(), String> {
     // A machine that lost power before its last report is only approved, but can boot from its disk.
     for machine in state.machines.iter().filter(|machine| machine.stage != Stage::Joined) {
         if let Some(request) = requests.iter().find(|request| machine.is_approved_for(&request.node.0)) {
-            call(host, "approve", json!({ "code": request.code })).await?;
+            // One machine's download must not delay the admission of the others.
+            call(host, "approve?no_wait=true", json!({ "code": request.code })).await?;
         }
         // Once this is recorded, a node that is removed later needs a new approval.
         if host.cluster().peer_ids().iter().any(|(peer, _)| machine.is_approved_for(&peer.0)) {

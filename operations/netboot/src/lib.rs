@@ -17,7 +17,7 @@ mod protocol;
 mod state;
 
 pub use boot::dhcp::check as fuzz_dhcp;
-pub use cli::approve::{InstallArgs, Installation};
+pub use cli::approve::InstallArgs;
 
 use boot::Status;
 use parking_lot::Mutex;
@@ -51,7 +51,7 @@ struct Netboot {
 #[async_trait]
 impl Module for NetbootModule {
     fn manifest(&self) -> Manifest {
-        Manifest::new(NAME, "Installs blank machines from the network or a USB stick")
+        Manifest::new(NAME, "Installs blank machines from the network or a USB stick").per_machine()
             .listen_without_tls("http", PORT)
             .outbound()
             .state(state::schema())

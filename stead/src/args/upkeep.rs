@@ -123,6 +123,9 @@ pub struct Approve {
     /// Replace the node even if data stored only there is lost
     #[arg(long, requires = "instead_of")]
     pub force: bool,
+    /// Do not wait until the node has joined and caught up
+    #[arg(long, conflicts_with = "instead_of")]
+    pub no_wait: bool,
     #[command(flatten)]
     #[cfg(feature = "operations")]
     pub install: stead_netboot::InstallArgs,

@@ -4,9 +4,9 @@ mod drain;
 pub(super) mod verify;
 
 use super::node_names::NodeNames;
-use super::workload_risks::{self, WorkloadRisk};
+use super::progress;
 use crate::args::{Approve, ClusterCommand, Global, NodeCommand};
-use crate::client::{Client, Needs, Url, find};
+use crate::client::{Client, Needs, Url, find, json_request};
 use crate::codes;
 use crate::failure::{self, Failure};
 use crate::output::{self, Align, Table};
@@ -46,6 +46,7 @@ fn is_for_this_machine(ticket: &str) -> bool {
 
 pub(super) async fn approve(global: &Global, args: &Approve) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
+
     // Resolve the name first: the new node may have the same one.
     let mut replaced = None;
     if let Some(name) = &args.instead_of {
@@ -60,24 +61,53 @@ pub(super) async fn approve(global: &Global, args: &Approve) -> Result<u8, Failu
         }
         replaced = Some((name, id));
     }
-    let wanted = wire::Approve { code: args.code.clone() };
+
+    // An installation prints its own result, which includes the node.
     #[cfg(feature = "operations")]
-    let installed = match args.install.run(global, &client, &args.code).await? {
-        Some(installation) if !installation.has_joined => return Ok(failure::OK),
-        installation => installation.map(|installation| installation.node),
-    };
+    let installed = args.install.run(global, &client, &args.code, !args.no_wait).await?;
     #[cfg(not(feature = "operations"))]
     let installed: Option<String> = None;
-    let node = match &installed {
-        Some(node) => wire::NodeName { node: node.clone() },
-        None => client.post(Url::new("/api/v1/cluster/approve"), &wanted).await?,
+    let is_installed = installed.is_some();
+    let node: wire::NodeName = match installed {
+        Some(node) => wire::NodeName { node },
+        None => {
+            let url = Url::new("/api/v1/cluster/approve").with("no_wait", "true");
+            client.post(url, &wire::Approve { code: args.code.clone() }).await?
+        }
     };
+
+    if args.no_wait {
+        if !is_installed {
+            let id = NodeId::short_of(&node.node);
+            output::report(global, &node, |_| {
+                output::line(format!("node {id} was approved; `stead node list` shows when it is online"))
+            });
+        }
+        return Ok(failure::OK);
+    }
+
+    // A member whose first join was interrupted joins again under its old id.
+    let replaced = replaced.filter(|(_, id)| *id != node.node);
+
+    // Undoing the join of an installed machine would require another installation.
+    let caught_up =
+        wait_for_member(global, &client, &node.node, wire::CatchUp { undo_join: !is_installed }).await;
+    let caught_up = caught_up.map_err(|failure| match &replaced {
+        Some((name, _)) => {
+            Failure { message: format!("{}; {name} was not removed", failure.message), ..failure }
+        }
+        None => failure,
+    })?;
+
     if !global.json {
         let names = NodeNames::fetch(&client).await;
         output::line(format!("node {} joined", names.get(&node.node)));
     }
-    // A member whose first join was interrupted joins again under its old id.
-    if let Some((name, id)) = replaced.filter(|(_, id)| *id != node.node) {
+    for warning in &caught_up.warnings {
+        output::notice(format_args!("warning: {}; {}", warning.what, warning.next));
+    }
+
+    if let Some((name, id)) = replaced {
         let removed = remove_with(global, &client, &id, name, args.force).await;
         removed.map_err(|failure| Failure {
             message: format!("the new node joined, but {name} was not removed: {}", failure.message),
@@ -85,18 +115,45 @@ pub(super) async fn approve(global: &Global, args: &Approve) -> Result<u8, Failu
             ..failure
         })?;
     }
-    if global.json {
-        // An installation has printed its own result, which includes the node.
-        if installed.is_none() {
-            output::json(&node);
-        }
-    } else {
+
+    if !global.json {
         let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
         let soon = soon(&cluster, &node.node)
             .map_or(String::new(), |has| format!("; the new node is still waiting for {has}"));
         output::line(format!("fault tolerance: {}{soon}", spare(&cluster)));
+    } else if !is_installed {
+        output::json(&node);
     }
     Ok(failure::OK)
+}
+
+/// Shows the progress of an approved node until it has caught up.
+async fn wait_for_member(
+    global: &Global,
+    client: &Client,
+    node: &str,
+    options: wire::CatchUp,
+) -> Result<wire::CaughtUp, Failure> {
+    let url = Url::new("/api/v1/cluster/nodes").segment(node).segment("catch-up");
+    let request = json_request(Method::POST, url, &options)?;
+
+    let spinner = progress::spinner("waiting for the node to catch up", global.json);
+    let show = |step: wire::Progress| {
+        if step.total > 0 {
+            progress::message(&spinner, &format!("{} of {} blocks and events", step.done, step.total));
+        }
+    };
+    let result = client.steps(request, show).await;
+    spinner.finish_and_clear();
+
+    result.map_err(|failure| match failure.is(codes::CLUSTER) {
+        true => failure,
+        false => Failure {
+            message: format!("the node was approved, but its progress is unknown: {}", failure.message),
+            next: "`stead node list` shows when it is online".into(),
+            ..failure
+        },
+    })
 }
 
 /// Describes what a newly joined node still needs before the cluster reaches the fault tolerance of its size. Returns
@@ -364,7 +421,7 @@ pub(super) async fn cluster(global: &Global, command: ClusterCommand) -> Result<
     match command {
         ClusterCommand::Status => super::cluster_status::run(global).await,
         ClusterCommand::Links => super::cluster_links::run(global).await,
-        ClusterCommand::CanLose => can_lose(global).await,
+        ClusterCommand::CanLose => super::can_lose::run(global).await,
         ClusterCommand::Upgrade(args) => stead_upgrade::cli::run(global, &args).await,
         ClusterCommand::Stop => stop(global).await,
         ClusterCommand::Recover { i_have_lost_quorum, dry_run } => {
@@ -403,99 +460,9 @@ pub(super) fn label<'a>(name: &'a str, key: &'a str) -> &'a str {
     }
 }
 
-async fn can_lose(global: &Global) -> Result<u8, Failure> {
-    let client = find(global, Needs::Node).await?;
-    let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
-    let risks = workload_risks::fetch(&client).await?;
-    // A witness lacks the route, which must not hide the rest of the report.
-    let pool = super::disk::pool::fetch(&client).await;
-    if global.json {
-        output::json(&serde_json::json!({
-            "can_lose": cluster.can_lose,
-            "because": cluster.because,
-            "losses": cluster.losses,
-            "workloads": risks,
-            "disks": pool.ok().map(|pool| pool.disks),
-        }));
-        return Ok(failure::OK);
-    }
-    output::line(format!("fault tolerance: {}", spare(&cluster)));
-    losses(&cluster.losses, risks.as_deref().unwrap_or_default()).print();
-    if risks.is_none() {
-        output::notice(
-            "apps and virtual machines were not checked; that needs `compute:Read` and an upgraded node",
-        );
-    }
-    risks.iter().flatten().for_each(print_risk);
-    match pool {
-        Ok(pool) => {
-            output::line("");
-            super::disk::pool::print_losses(&pool);
-        }
-        Err(failure) => output::notice(format_args!("disks were not checked: {}", failure.message)),
-    }
-    Ok(failure::OK)
-}
-
-fn print_risk(risk: &WorkloadRisk) {
-    let (workload, service, node) = (&risk.workload, &risk.service, &risk.node);
-    output::line(match Vec::from_iter(risk.host_data.iter().cloned()).join(", ") {
-        paths if paths.is_empty() => {
-            format!("{workload}: service {service} cannot leave {node}: {}", risk.reason)
-        }
-        paths => {
-            format!("{workload}: service {service} cannot leave {node}, which has the only copy of {paths}")
-        }
-    });
-}
-
 /// How many nodes may be lost, and what bounds it.
 pub(super) fn spare(cluster: &wire::Cluster) -> String {
     format!("{}; {}", output::count(cluster.can_lose, "node"), cluster.because)
-}
-
-/// A table of the effect of each single failure.
-fn losses(losses: &[wire::NodeLoss], risks: &[WorkloadRisk]) -> Table {
-    let mut table = Table::new(&[
-        ("FAILURE", Align::Left),
-        ("DATA", Align::Left),
-        ("SERVICE", Align::Left),
-        ("NODES", Align::Left),
-    ]);
-    for loss in losses {
-        let data = match (loss.data_stays, loss.kind.as_str()) {
-            (true, _) => "safe",
-            _ if loss.unverified => "unverified",
-            (false, "switch" | "circuit") => "temporarily unavailable",
-            (false, _) => "partly lost",
-        };
-        let service = match (loss.service_goes_on, loss.votes < loss.quorum) {
-            (true, _) => "available".to_owned(),
-            (false, true) => format!("no quorum: {} of {} votes", loss.votes, loss.quorum),
-            _ if loss.unverified => "unverified".to_owned(),
-            (false, false) => "some reads fail".to_owned(),
-        };
-        let except = |text: String, is_fine: bool, needs_data: bool| {
-            let affected = risks.iter().filter(|risk| {
-                is_fine && loss.nodes.contains(&risk.node) && !(needs_data && risk.host_data.is_empty())
-            });
-            match Vec::from_iter(std::collections::BTreeSet::from_iter(
-                affected.map(|risk| risk.workload.as_str()),
-            ))
-            .join(", ")
-            {
-                names if names.is_empty() => text,
-                names => format!("{text}, except {names}"),
-            }
-        };
-        table.row([
-            format!("{} {}", loss.kind, loss.name),
-            except(data.to_owned(), loss.data_stays, true),
-            except(service, loss.service_goes_on, false),
-            loss.nodes.join(", "),
-        ]);
-    }
-    table
 }
 
 #[cfg(test)]

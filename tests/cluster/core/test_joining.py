@@ -57,7 +57,7 @@ def test_a_node_that_takes_long_over_what_there_is(cluster):
     time.sleep(40)
     node = cluster.new().start("--join", first.ticket(), wait=False)
     cluster.nodes.append(node)
-    first.run("approve", node.wait_code())
+    first.run("approve", node.wait_code(), "--no-wait")
     written = 0
     while True:
         # Somebody writes all the while.
@@ -79,7 +79,7 @@ def test_a_node_that_takes_long_over_what_there_is(cluster):
     # One that has not finished stops with the others.
     late = cluster.new().start("--join", first.ticket(), wait=False)
     cluster.nodes.append(late)
-    first.run("approve", late.wait_code())
+    first.run("approve", late.wait_code(), "--no-wait")
     wait_for(lambda: "installing a snapshot" in late.log())
     first.run("cluster", "stop")
     for one in cluster.nodes:
@@ -95,7 +95,7 @@ def test_a_download_obeys_the_shared_rate_limit_and_resumes_after_a_crash(cluste
     source.run("config", "set", "copies.mib_per_second", "1")
     receiver = cluster.new().start("--join", source.ticket(), wait=False)
     cluster.nodes.append(receiver)
-    source.run("approve", receiver.wait_code())
+    source.run("approve", receiver.wait_code(), "--no-wait")
 
     def downloaded_mib():
         return disk_use(Path(receiver.data))["blocks"] >> 20
@@ -266,8 +266,9 @@ def test_a_node_behind_a_slow_line_joins(hosts):
     node.host.narrow("3mbit")
     node.start("--join", first.ticket(), wait=False)
     hosts.nodes.append(node)
-    first.run("approve", node.wait_code())
-    node.wait_ready(150)
+    # The download may outlast the time that a join may take without progress.
+    first.run("approve", node.wait_code(), limit=150)
+    node.wait_ready()
     assert len(node.s3().get_object(Bucket="box", Key="7")["Body"].read()) == 100_000
 
 

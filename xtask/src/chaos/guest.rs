@@ -105,7 +105,8 @@ impl Guest {
             // It shows another code where the member that it asked was started anew.
             let code = said.iter().rev().find_map(|line| line["code"].as_str());
             if let Some(code) = code.filter(|code| !approved.contains(*code)) {
-                let approve = |member: &Settings| ask(member, &["approve", code], ANSWER).is_ok();
+                let approve =
+                    |member: &Settings| ask(member, &["approve", code, "--no-wait"], ANSWER).is_ok();
                 if self.members.iter().any(approve) {
                     approved.insert(code.to_owned());
                 }

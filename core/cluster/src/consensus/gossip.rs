@@ -1,15 +1,17 @@
 //! Learns about members that joined while this node was offline.
 //!
 //! The leader or a candidate may be such a member. This node would refuse it and never receive the newer membership.
-//! So after refusing a peer, it asks the members that it knows. Their reply is valid for one minute, and only while
-//! it is newer than the local log.
+//! So it asks the members that it knows: after refusing a peer, and periodically, because a new member cannot dial a
+//! node behind NAT. Their reply is valid for one minute, and only while it is newer than the local log.
 
 use super::{Consensus, PEER_TIMEOUT};
 use crate::convert::membership_entry;
-use crate::mesh::{Reply, Request, WireId};
+use crate::mesh::{Mesh, MeshError, Reply, Request, WireId};
+use futures::future::join_all;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use stead_event::NodeId;
@@ -35,15 +37,21 @@ impl Gossip {
 
     /// Whether a reported membership newer than entry `own` includes the node.
     pub fn has(&self, node: &NodeId, own: WireId) -> bool {
+        self.members(own).contains(node)
+    }
+
+    /// The reported members. Empty unless the report is newer than entry `own`.
+    pub fn members(&self, own: WireId) -> BTreeSet<NodeId> {
         let members = self.members.lock();
-        let believed = members.as_ref().filter(|(.., until)| Instant::now() < *until);
-        believed.is_some_and(|(at, names, _)| *at > own && names.contains(node))
+        let current = members.as_ref().filter(|(at, _, until)| *at > own && Instant::now() < *until);
+        current.map(|(_, names, _)| names.clone()).unwrap_or_default()
     }
 
     fn note(&self, at: WireId, names: BTreeSet<NodeId>) {
         let now = Instant::now();
         let mut members = self.members.lock();
-        let is_newer = |(known, _, until): &(WireId, BTreeSet<NodeId>, Instant)| at > *known || now >= *until;
+        let is_newer =
+            |(known, _, until): &(WireId, BTreeSet<NodeId>, Instant)| at >= *known || now >= *until;
         if members.as_ref().is_none_or(is_newer) {
             *members = Some((at, names, now + GOSSIP_TTL));
         }
@@ -56,18 +64,28 @@ impl Consensus {
         if !self.gossip.refused.swap(false, Ordering::Relaxed) {
             return;
         }
+        let Some(mesh) = self.link.get() else {
+            return;
+        };
+
+        let requests = self.others().into_iter().map(|peer| async move {
+            if let Err(error) = self.request_gossip(mesh, &peer).await {
+                tracing::debug!(%peer, %error, "cannot get a peer's membership");
+            }
+        });
+        join_all(requests).await;
+    }
+
+    /// Records a peer's membership if it is newer than this node's.
+    pub(crate) async fn request_gossip(&self, mesh: &Arc<Mesh>, peer: &NodeId) -> Result<(), MeshError> {
         let request = Request::Members(self.membership_id());
-        for (_, reply) in self.request_all(&request, PEER_TIMEOUT).await {
-            let Ok(Reply::Members(at, members)) = reply else {
-                continue;
-            };
-            if let Some(mesh) = self.link.get() {
-                for (node, addresses) in &members {
-                    mesh.hear(node, addresses.iter().copied());
-                }
+        if let Reply::Members(at, members) = mesh.request(peer, &request, PEER_TIMEOUT).await? {
+            for (node, addresses) in &members {
+                mesh.hear(node, addresses.iter().copied());
             }
             self.gossip.note(at, members.into_iter().map(|(node, _)| node).collect());
         }
+        Ok(())
     }
 
     /// The committed membership, if it is newer than entry `known`.
@@ -89,14 +107,13 @@ impl Consensus {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mesh::{AppendReply, Incarnation, Mesh, MeshError, MeshOptions, Service};
+    use crate::mesh::{AppendReply, Incarnation, MeshOptions, Service};
     use crate::start;
     use crate::testing::{Fake, options_of_several};
     use crate::types::Member;
     use async_trait::async_trait;
     use openraft::ChangeMembers;
     use std::collections::BTreeMap;
-    use std::sync::Arc;
     use stead_runtime::Tasks;
 
     /// A member that was online when another node joined.

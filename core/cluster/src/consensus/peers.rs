@@ -126,9 +126,14 @@ impl Consensus {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let last = metrics.last_log_index;
-        let of = |number: &u64| {
+        let of = |number: &u64, name: &str| {
             if *number == self.number {
-                return NodeHealth { number: *number, silent_ms: Some(0), matched: last };
+                return NodeHealth {
+                    number: *number,
+                    silent_ms: Some(0),
+                    matched: last,
+                    receives_snapshot: false,
+                };
             }
             let heard = metrics.heartbeat.as_ref().and_then(|all| all.get(number)).copied().flatten();
             let matched = metrics.replication.as_ref().and_then(|all| all.get(number)).copied().flatten();
@@ -137,10 +142,11 @@ impl Consensus {
                 silent_ms: heard
                     .map(|at| u64::try_from(at.into_inner().elapsed().as_millis()).unwrap_or(u64::MAX)),
                 matched: matched.map(|id| id.index),
+                receives_snapshot: self.link.is_sending_snapshot(&NodeId(name.to_owned())),
             }
         };
         let members = metrics.membership_config.membership().nodes();
-        members.map(|(number, _)| of(number)).collect()
+        members.map(|(number, member)| of(number, &member.name)).collect()
     }
 
     /// Whether this node is disconnected from the leader, or is a leader without a quorum.

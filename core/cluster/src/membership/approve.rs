@@ -9,10 +9,13 @@ use crate::mesh::{MeshError, Reply, Request};
 use futures::future::BoxFuture;
 use std::time::Duration;
 use stead_event::NodeId;
+use tokio::time::Instant;
 
 const LIST_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout of an approval, which includes a membership change.
 const ADMIT: Duration = Duration::from_secs(50);
+/// How long an approved node counts as a newcomer. A client starts to follow its progress at once.
+const NEWCOMER_TTL: Duration = Duration::from_secs(20);
 
 impl Membership {
     pub(crate) fn set_join_secrets(&self, shared: JoinSecrets) {
@@ -33,7 +36,26 @@ impl Membership {
         })
     }
 
-    pub(crate) fn approve<'a>(&'a self, code: &'a str) -> BoxFuture<'a, Result<NodeId, ClusterError>> {
+    pub(crate) async fn approve(&self, code: &str) -> Result<NodeId, ClusterError> {
+        let members = self.consensus.others();
+        let node = self.approve_anywhere(code).await?;
+
+        // The approval may repeat that of an existing member.
+        if !members.contains(&node) {
+            let mut newcomers = self.newcomers.lock();
+            newcomers.retain(|_, approved| approved.elapsed() < NEWCOMER_TTL);
+            newcomers.insert(node.clone(), Instant::now());
+        }
+        Ok(node)
+    }
+
+    /// Whether an approval on this node has just made `node` a member.
+    pub(super) fn is_newcomer(&self, node: &NodeId) -> bool {
+        self.newcomers.lock().get(node).is_some_and(|approved| approved.elapsed() < NEWCOMER_TTL)
+    }
+
+    /// Approves the join request on the member that holds it.
+    fn approve_anywhere<'a>(&'a self, code: &'a str) -> BoxFuture<'a, Result<NodeId, ClusterError>> {
         Box::pin(async move {
             if let Some(node) = self.handle_approve(code).await? {
                 return Ok(node);
@@ -64,7 +86,7 @@ impl Membership {
         };
         match self.admit_node(&node, &message).await {
             Ok(grant) => {
-                tracing::info!(%node, name = self.consensus.display_name(&node), "node joined");
+                tracing::info!(%node, name = self.consensus.display_name(&node), "node was admitted");
                 self.joins.decide(&node, Reply::Grant(grant));
                 Ok(Some(node))
             }

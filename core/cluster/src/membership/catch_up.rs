@@ -1,6 +1,7 @@
 //! Waits at startup until this member has caught up with the leader.
 
 use super::Membership;
+use super::connections::CONNECT_STEP;
 use crate::consensus::{REMOVED, TICK};
 use crate::error::ClusterError;
 use crate::machine::InstallProgress;
@@ -12,8 +13,79 @@ use tokio::time::Instant;
 
 /// Timeout of the request to leave the cluster.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(20);
+/// A new member's start fails after this long without progress. The approving member gives up earlier, so the error
+/// can say whether it has undone the join.
+const JOIN_STALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// A new member logs the cause after this long without progress.
+const JOIN_STALL_NOTICE: Duration = Duration::from_secs(15);
 
 impl Membership {
+    /// Waits until a member that has never had the log has caught up, for as long as there is progress.
+    ///
+    /// # Errors
+    /// [`ClusterError::JoinStalled`] if progress ends. Also if Raft fails or a stop is requested.
+    pub(crate) async fn finish_join(&self) -> Result<(), ClusterError> {
+        let mut progressed_at = Instant::now();
+        let mut logged_at = Instant::now();
+        let mut applied = self.consensus.status().applied;
+        // The target is fixed, so that concurrent writes cannot delay startup forever.
+        let mut target = None;
+
+        loop {
+            self.check_running()?;
+            if target.is_none() && self.consensus.leader_name().is_some() {
+                target = self.consensus.barrier_index().await.ok();
+            }
+
+            let previous = std::mem::replace(&mut applied, self.consensus.status().applied);
+            if target.is_some() && applied >= target {
+                return Ok(());
+            }
+            if applied != previous || self.consensus.machine.installing_snapshot() {
+                progressed_at = Instant::now();
+            }
+            if progressed_at.elapsed() >= JOIN_STALL_TIMEOUT {
+                return Err(self.join_stall());
+            }
+
+            if logged_at.elapsed() >= JOIN_STALL_NOTICE {
+                logged_at = Instant::now();
+                if !self.log_install_progress() && progressed_at.elapsed() >= JOIN_STALL_NOTICE {
+                    tracing::warn!("{}; still waiting", self.join_stall());
+                }
+            }
+            tokio::time::sleep(TICK).await;
+        }
+    }
+
+    /// The error for a join that makes no progress.
+    fn join_stall(&self) -> ClusterError {
+        const RESUME: &str = "then start this node again. If `stead node list` on a member does not show it, empty its data directory first";
+
+        let connections = self.connections();
+        let refusers = self.consensus.link.get().map(|mesh| mesh.refusers()).unwrap_or_default();
+        let unreachable = connections.unreachable.iter().map(|peer| self.consensus.display_name(peer));
+        let unreachable = Vec::from_iter(unreachable).join(", ");
+
+        let (cause, remedy) = if self.consensus.is_stalled() {
+            ("the disk is full".to_owned(), "free some space")
+        } else if connections.connected.is_empty() {
+            let remedy = "check that the members run, and that this node can reach their mesh port (UDP 7305 by default)";
+            ("no member is reachable".to_owned(), remedy)
+        } else if connections.connected.is_subset(&refusers) {
+            let remedy = "fix the cause that `stead approve` reported";
+            ("the members no longer list this node".to_owned(), remedy)
+        } else if !unreachable.is_empty() {
+            (
+                format!("no leader sends the log, and these members are unreachable: {unreachable}"),
+                CONNECT_STEP,
+            )
+        } else {
+            ("no leader sends the log".to_owned(), "run `stead doctor` on a member")
+        };
+        ClusterError::JoinStalled { cause, next: format!("{remedy}; {RESUME}") }
+    }
+
     /// Waits up to `limit` for a leader, then catches up for as long as there is progress. A missing leader is not an
     /// error: a member must start even if its peers are offline.
     ///
@@ -45,9 +117,7 @@ impl Membership {
             }
             self.check_running()?;
             let applied = self.consensus.status().applied;
-            // A new member may not have received the membership yet.
-            let begins = self.consensus.members().is_empty() && Instant::now() < until;
-            if !self.log_install_progress() && applied == before && !begins {
+            if !self.log_install_progress() && applied == before {
                 self.warn_not_ready("catching up with the cluster");
                 return Ok(());
             }

@@ -43,7 +43,7 @@ pub struct NodeStatus {
 }
 
 impl Membership {
-    async fn health_of_all(&self) -> Option<Vec<NodeHealth>> {
+    pub(super) async fn health_of_all(&self) -> Option<Vec<NodeHealth>> {
         if self.consensus.is_leader() {
             return Some(self.consensus.health());
         }
@@ -76,32 +76,35 @@ impl Membership {
     }
 
     pub(crate) fn nodes(&self) -> BoxFuture<'_, Vec<NodeStatus>> {
-        Box::pin(async move {
-            let (members, voters, leader) =
-                (self.consensus.members(), self.consensus.voters(), self.consensus.leader());
-            let health = self.health_of_all().await;
-            let epoch = self.replication.epoch();
-            let last = health.as_ref().and_then(|all| all.iter().filter_map(|h| h.matched).max());
-            let of = |(number, member): (u64, Member)| {
-                let own = health.as_ref().and_then(|all| all.iter().find(|h| h.number == number));
-                NodeStatus {
-                    number,
-                    node: NodeId(member.name),
-                    label: member.label,
-                    addresses: member.addresses.iter().map(ToString::to_string).collect(),
-                    voter: voters.contains(&number),
-                    leader: leader == Some(number),
-                    witness: member.witness,
-                    facts: member.facts,
-                    draining: member.draining,
-                    out: member.out,
-                    asleep: member.asleep,
-                    up: health.as_ref().map(|_| own.is_some_and(is_up)),
-                    described_at: epoch.membership,
-                    behind: own.and_then(|h| Some(last?.saturating_sub(h.matched?))),
-                }
-            };
-            members.into_iter().map(of).collect()
-        })
+        Box::pin(async move { self.statuses(self.health_of_all().await.as_deref()) })
+    }
+
+    /// The recorded members, with the leader's report if there is one.
+    pub(crate) fn statuses(&self, health: Option<&[NodeHealth]>) -> Vec<NodeStatus> {
+        let voters = self.consensus.voters();
+        let leader = self.consensus.leader();
+        let epoch = self.replication.epoch();
+        let last = health.and_then(|all| all.iter().filter_map(|h| h.matched).max());
+
+        let of = |(number, member): (u64, Member)| {
+            let own = health.and_then(|all| all.iter().find(|h| h.number == number));
+            NodeStatus {
+                number,
+                node: NodeId(member.name),
+                label: member.label,
+                addresses: member.addresses.iter().map(ToString::to_string).collect(),
+                voter: voters.contains(&number),
+                leader: leader == Some(number),
+                witness: member.witness,
+                facts: member.facts,
+                draining: member.draining,
+                out: member.out,
+                asleep: member.asleep,
+                up: health.map(|_| own.is_some_and(is_up)),
+                described_at: epoch.membership,
+                behind: own.and_then(|h| Some(last?.saturating_sub(h.matched?))),
+            }
+        };
+        self.consensus.members().into_iter().map(of).collect()
     }
 }

@@ -1,8 +1,6 @@
-//! Periodically publishes this node's addresses, description and features.
+//! Periodically publishes this node's mDNS announcement, description and features.
 
 use super::Membership;
-use crate::consensus::PEER_TIMEOUT;
-use crate::mesh::Request;
 use std::sync::Weak;
 use std::time::Duration;
 
@@ -11,7 +9,7 @@ const HELLO: Duration = Duration::from_secs(2);
 
 /// Runs until the node stops.
 pub(super) async fn run(weak: Weak<Membership>) {
-    let (mut told, mut announced) = (Vec::new(), None);
+    let mut announced = None;
     loop {
         let Some(membership) = weak.upgrade() else { return };
         if membership.consensus.is_stopping() {
@@ -24,15 +22,6 @@ pub(super) async fn run(weak: Weak<Membership>) {
             if let Some((cluster, addresses)) = said.as_ref().filter(|_| said != announced) {
                 membership.announce_at(cluster, addresses);
                 announced = said;
-            }
-            // A refusal may come from a lagging member, so keep trying all of them.
-            let silent = membership.consensus.leader().is_none() || membership.consensus.is_removed();
-            if own != told || silent {
-                let handshake =
-                    membership.consensus.request_all(&Request::Hello(own.clone()), PEER_TIMEOUT).await;
-                if handshake.iter().all(|(_, reply)| reply.is_ok()) {
-                    told = own;
-                }
             }
             membership.consensus.refresh_gossip().await;
             if let Err(error) = membership.publish_features().await {

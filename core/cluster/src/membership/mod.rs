@@ -6,6 +6,7 @@
 mod admit;
 mod approve;
 mod catch_up;
+mod connections;
 mod describe;
 mod drain;
 mod drill;
@@ -13,15 +14,18 @@ mod extension;
 mod features;
 mod health;
 mod heartbeat;
+mod join_progress;
 mod nearby;
 mod sleep;
 mod space;
 mod survive;
 mod voters;
 
+pub use connections::CONNECT_STEP;
 pub use extension::PeerHandler;
 pub use features::RequiredFeatures;
 pub use health::NodeStatus;
+pub use join_progress::StalledJoin;
 pub use survive::Survival;
 
 use crate::consensus::Consensus;
@@ -32,9 +36,12 @@ use crate::options::{PeerOptions, SnapshotPoll};
 use crate::replication::Replication;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
+use stead_event::NodeId;
 use stead_runtime::TaskKind;
+use tokio::time::Instant;
 
 pub(crate) struct Membership {
     pub consensus: Arc<Consensus>,
@@ -42,6 +49,8 @@ pub(crate) struct Membership {
     /// Serializes membership changes.
     pub change_lock: tokio::sync::Mutex<()>,
     pub joins: Joins,
+    /// The new members that were just approved on this node, and when.
+    newcomers: Mutex<BTreeMap<NodeId, Instant>>,
     pub features: features::Features,
     /// Block and append requests served, for idle detection.
     pub request_count: AtomicU64,
@@ -64,6 +73,7 @@ impl Membership {
             replication,
             change_lock: Default::default(),
             joins: Default::default(),
+            newcomers: Default::default(),
             features: Default::default(),
             request_count: Default::default(),
             shared: Default::default(),
@@ -80,6 +90,9 @@ impl Membership {
         let voters = voters::maintain(Arc::downgrade(self), options.repair.clone());
         self.consensus.tasks.spawn(TaskKind::Core, "voters", voters);
         self.consensus.tasks.spawn(TaskKind::Core, "hello", heartbeat::run(Arc::downgrade(self)));
+
+        let connections = connections::maintain(Arc::downgrade(&self.consensus));
+        self.consensus.tasks.spawn(TaskKind::Core, "connections", connections);
     }
 
     /// Ends the mDNS announcement.

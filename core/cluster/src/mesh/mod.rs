@@ -31,8 +31,8 @@ pub use traffic::Traffic;
 pub use version::UPGRADE_STEP;
 pub(crate) use version::{is_outdated_report, outdated_message};
 pub(crate) use wire::{
-    AppendEntries, AppendReply, Description, Grant, JoinRequest, NodeHealth, Proposed, Reply, Request,
-    SnapshotOffer, VoteReply, WireEntry, WireId, WireVote, WireVoteRequest,
+    AppendEntries, AppendReply, Connections, Description, Grant, JoinRequest, NodeHealth, Proposed, Reply,
+    Request, SnapshotOffer, VoteReply, WireEntry, WireId, WireVote, WireVoteRequest,
 };
 
 use crate::error::ClusterError;
@@ -136,8 +136,8 @@ pub(crate) struct Mesh {
     service: OnceLock<Arc<dyn Service>>,
     guests: OnceLock<guest::Guests>,
     drill: drill::Isolation,
-    /// Nodes whose last connection attempt failed. Only the caller that retries waits for them.
-    away: Mutex<BTreeSet<NodeId>>,
+    /// Nodes whose last connection attempt failed, and since when. Only the caller that retries waits for them.
+    away: Mutex<HashMap<NodeId, Instant>>,
     /// The peers whose last reply was that this node is not a member.
     refusers: Mutex<BTreeSet<NodeId>>,
 }
@@ -399,31 +399,36 @@ impl Mesh {
 
     /// Whether the last attempt to connect to a peer failed.
     pub fn is_offline(&self, node: &NodeId) -> bool {
-        self.away.lock().contains(node)
+        self.away.lock().contains_key(node)
+    }
+
+    /// For how long every attempt to connect to a peer has failed; `None` if the last one did not.
+    pub fn offline_for(&self, node: &NodeId) -> Option<Duration> {
+        self.away.lock().get(node).map(Instant::elapsed)
     }
 
     fn note_away(&self, node: &NodeId, why: &str) {
-        if self.links.is_connected(node) {
+        if self.links.is_connected(node) || self.is_offline(node) {
             return;
         }
-        // At the end it is this node that does not ask any more.
-        if self.away.lock().insert(node.clone()) && !self.finding.shutdown_signal().is_set() {
+        self.away.lock().insert(node.clone(), Instant::now());
+
+        // A stopping node cancels its attempts, which says nothing about the peer.
+        if !self.finding.shutdown_signal().is_set() {
             tracing::warn!(%node, name = self.name(node), why, "peer is not responding");
         }
     }
 
     fn note_here(&self, node: &NodeId) {
-        if self.away.lock().remove(node) {
+        if self.away.lock().remove(node).is_some() {
             tracing::info!(%node, name = self.name(node), "peer is responding again");
         }
     }
 
-    /// Uses a member's incoming connection for requests to it, unless there already is a connection.
+    /// Uses a member's incoming connection for requests to it.
     fn adopt(&self, node: &NodeId, connection: &Connection) {
         self.note_here(node);
-        if self.open(node).is_none() {
-            self.connections.lock().insert(node.clone(), connection.clone());
-        }
+        self.connections.lock().insert(node.clone(), connection.clone());
     }
 
     fn drop_connection(&self, node: &NodeId, connection: &Connection) {

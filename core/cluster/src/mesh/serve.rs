@@ -161,6 +161,18 @@ async fn serve_request(
         }
         request => {
             let process = *handshake.0.lock();
+
+            // The handshake preceded the peer's admission. Complete it now, because a peer behind NAT cannot be dialled
+            // for another one. A process that still waits for its grant may never become the member.
+            if member
+                && !request.is_join()
+                && mesh.session(&from).is_none()
+                && let Some(process) = process
+            {
+                // `respond` refuses the request if the process is not accepted.
+                accept_member(mesh, &from, process, connection, &handshake).await;
+            }
+
             tokio::select! {
                 reply = respond(mesh, &*service, from, process, request) => reply,
                 _ = connection.closed() => return,
@@ -189,7 +201,7 @@ async fn accept_member(
     }
 
     *handshake.0.lock() = Some(process);
-    // The peer may be behind a firewall that blocks incoming connections.
+    // The peer may be behind NAT or a firewall. If it has dialled again, its earlier connection is probably dead.
     mesh.adopt(from, connection);
     Reply::Handshake(mesh.incarnation)
 }
@@ -203,7 +215,7 @@ pub(super) async fn respond(
     request: Request,
 ) -> Reply {
     if !service.is_member(&from) {
-        if matches!(request, Request::Meet(_) | Request::Knock(_) | Request::Join(_)) {
+        if request.is_join() {
             return service.answer(from, request).await;
         }
         service.refused();

@@ -177,3 +177,23 @@ async fn a_connection_opened_before_serving_carries_requests_both_ways() {
     let reply = member.request(joiner.own(), &Request::ReadIndex, LIMIT).await;
     assert!(matches!(reply, Ok(Reply::Done)), "{reply:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_connection_opened_before_admission_carries_requests_to_the_new_member() {
+    let (member, joiner) = (mesh(1).await, mesh(2).await);
+    let admitted = Arc::new(RpcHandler(AtomicBool::new(false)));
+    member.serve(admitted.clone());
+    joiner.serve(Arc::new(RpcHandler(AtomicBool::new(true))));
+
+    // The member knows no address of the joiner, so it cannot dial it.
+    joiner.learn(member.own(), member.addresses());
+    joiner.request(member.own(), &knock("ABCDEF"), LIMIT).await.expect("the join request is accepted");
+    admitted.0.store(true, Ordering::SeqCst);
+
+    joiner.request(member.own(), &knock("ABCDEF"), LIMIT).await.expect("the join request is accepted");
+    assert_eq!(member.session(joiner.own()), None, "the joiner has no grant yet");
+
+    joiner.request(member.own(), &Request::ReadIndex, LIMIT).await.expect("a member's request is accepted");
+    let reply = member.request(joiner.own(), &Request::ReadIndex, LIMIT).await;
+    assert!(matches!(reply, Ok(Reply::Done)), "{reply:?}");
+}

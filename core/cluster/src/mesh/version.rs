@@ -96,6 +96,20 @@ impl Mesh {
         }
     }
 
+    /// Repeats the handshake with a connected peer of release 1d823f41. That release sends no requests over a connection
+    /// whose handshake preceded this node's admission, and cannot dial this node if it is behind NAT.
+    pub async fn repeat_handshake_if_needed(&self, node: &NodeId) {
+        let is_needed = self.process(node).is_some_and(|process| process.version == OLDEST_VERSION);
+        let Some(connection) = self.open(node).filter(|_| is_needed) else {
+            return;
+        };
+
+        let result = tokio::time::timeout(PROBE_TIMEOUT, self.handshake(node, &connection)).await;
+        if !matches!(result, Ok(Ok(_))) {
+            tracing::debug!(%node, ?result, "cannot repeat the handshake");
+        }
+    }
+
     fn record_release(&self, node: &NodeId, process: Incarnation, release: Release) {
         let previous = self.releases.0.lock().insert(node.clone(), (process, release));
         if release == Release::Outdated && previous != Some((process, release)) {

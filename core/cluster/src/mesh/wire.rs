@@ -140,6 +140,9 @@ pub(crate) struct NodeHealth {
     pub silent_ms: Option<u64>,
     /// The last entry that it has.
     pub matched: Option<u64>,
+    /// The leader is sending it a snapshot.
+    #[serde(default)]
+    pub receives_snapshot: bool,
 }
 
 impl NodeHealth {
@@ -147,6 +150,14 @@ impl NodeHealth {
     pub fn silent(&self) -> Option<Duration> {
         self.silent_ms.map(Duration::from_millis)
     }
+}
+
+/// A member's connections to the other members.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Connections {
+    pub connected: BTreeSet<NodeId>,
+    /// The members that it has failed to dial for some time.
+    pub unreachable: BTreeSet<NodeId>,
 }
 
 /// A peer request. See [`super::version`] for the compatibility rules.
@@ -232,6 +243,8 @@ pub(crate) enum Request {
     Members(WireId),
     /// Lists the peers that the receiver can reach.
     Sees,
+    /// Gets the receiver's connections. Unlike `Sees`, it contacts no other node.
+    Connections,
     /// Requests a graceful stop.
     Stop,
     /// Asks whether the receiver has stopped its modules, and so needs no quorum any more.
@@ -302,9 +315,17 @@ pub(crate) enum Reply {
     Members(WireId, Vec<(NodeId, Vec<SocketAddr>)>),
     Health(Vec<NodeHealth>),
     Sees(Vec<NodeId>),
+    Connections(Connections),
     #[serde(rename = "Errand")]
     Extension(Bytes),
     NotLeader,
+}
+
+impl Request {
+    /// Whether it is a step of the join protocol, which non-members may send.
+    pub fn is_join(&self) -> bool {
+        matches!(self, Self::Meet(_) | Self::Knock(_) | Self::Join(_))
+    }
 }
 
 impl Reply {

@@ -3,7 +3,7 @@
 use super::RaftLog;
 use crate::error::ClusterError;
 use crate::join::PendingJoin;
-use crate::membership::{NodeStatus, PeerHandler, RequiredFeatures, Survival};
+use crate::membership::{NodeStatus, PeerHandler, RequiredFeatures, StalledJoin, Survival};
 use crate::reports::RepairProgress;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -115,6 +115,11 @@ impl RaftLog {
         self.membership.nodes().await
     }
 
+    /// Like [`Self::nodes`], but performs no I/O, and so does not know which members are online.
+    pub fn recorded_nodes(&self) -> Vec<NodeStatus> {
+        self.membership.statuses(None)
+    }
+
     /// Connects to a member at new addresses.
     ///
     /// # Errors
@@ -178,6 +183,29 @@ impl RaftLog {
     /// [`ClusterError::Refused`] if there is no such request; [`ClusterError::Mesh`] if a member did not reply.
     pub async fn approve(&self, code: &str) -> Result<NodeId, ClusterError> {
         self.membership.approve(code).await
+    }
+
+    /// Waits until a member has caught up with the leader, for as long as it makes progress. `on_progress` receives the
+    /// finished and the total work.
+    ///
+    /// # Errors
+    /// The cause, once progress has ended.
+    pub async fn wait_for_member(
+        &self,
+        node: &NodeId,
+        on_progress: &(dyn Fn(u64, u64) + Send + Sync),
+    ) -> Result<(), StalledJoin> {
+        self.membership.wait_for_member(node, on_progress).await
+    }
+
+    /// Waits a few seconds for a new member to connect to all running members. Returns those that remain.
+    pub async fn members_not_connected_to(&self, node: &NodeId) -> Vec<NodeId> {
+        self.membership.members_not_connected_to(node).await
+    }
+
+    /// The pairs of running members that have been unable to connect to each other for some time. Needs no leader.
+    pub async fn disconnected_pairs(&self) -> BTreeSet<(NodeId, NodeId)> {
+        self.membership.disconnected_pairs().await
     }
 
     /// A best-effort [`Self::step_down`] with a short timeout. Call it before stopping, to avoid an election timeout.

@@ -33,7 +33,8 @@ pub struct StartHooks {
 /// # Errors
 /// [`ClusterError::Full`] if the disk has no space to replay the WAL. [`ClusterError::Stopped`] if a stop was requested.
 /// [`ClusterError::Refused`] if the node is quarantined. [`ClusterError::Outdated`] if it has just joined a cluster of
-/// an outdated release. Other errors if the directory is inaccessible, damaged, or from a newer release.
+/// an outdated release. [`ClusterError::JoinStalled`] if it has never had the log and cannot catch up.
+/// Other errors if the directory is inaccessible, damaged, or from a newer release.
 pub async fn start(
     options: ClusterOptions,
     machine: Box<dyn Machine>,
@@ -103,11 +104,17 @@ impl RaftLog {
 
     async fn wait_until_ready(&self, options: &ClusterOptions) -> Result<(), ClusterError> {
         if let Some(peers) = options.peers.as_ref().filter(|peers| peers.member) {
+            // Raft has not published its membership yet, and the log may arrive as soon as the mesh is open.
+            let stored = self.consensus.status();
+            let is_joining = stored.applied.is_none() && stored.last_log.is_none();
             self.open_mesh().await?;
 
             let has_just_joined = peers.endpoint.is_some();
             if has_just_joined {
                 self.membership.leave_outdated_cluster().await?;
+            }
+            if is_joining {
+                return self.membership.finish_join().await;
             }
             if !self.consensus.alone() {
                 return self.membership.catch_up(START_WAIT).await;

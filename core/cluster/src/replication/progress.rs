@@ -69,9 +69,11 @@ impl Progress {
 impl Replication {
     /// This node's progress, including undelivered hints.
     pub(crate) fn local_progress(&self) -> RepairProgress {
+        let install = *self.consensus.machine.install_progress.lock();
         RepairProgress {
             hints_for: self.hints.targets(),
-            installing_snapshot: self.consensus.machine.installing_snapshot(),
+            installing_snapshot: install.is_some(),
+            snapshot_lines: install.map_or((0, 0), |install| (install.lines, install.of)),
             ..self.progress.now()
         }
     }

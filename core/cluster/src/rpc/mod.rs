@@ -150,6 +150,15 @@ impl RpcHandler {
         {
             return Err(io::Error::other("this node has not received the request's membership version yet"));
         }
+
+        // The join may still be undone, so no write may count on this node.
+        if matches!(request, Request::Put(_) | Request::PutInReserve(_) | Request::Promise(_))
+            && !membership.consensus.machine.installing_snapshot()
+            && membership.consensus.machine.progress.lock().applied.is_none()
+        {
+            return Err(io::Error::other("this node has not started to receive the log yet"));
+        }
+
         Ok(match request {
             Request::List(after) | Request::ListAt(after, _) => {
                 let mut names = store.list(after, NAMES).await.map_err(io::Error::other)?;
@@ -294,6 +303,7 @@ impl RpcHandler {
             Request::HasRoom if membership.consensus.has_space() => Reply::Done,
             Request::HasRoom => Reply::Refused("this node's disk is full".into()),
             Request::Sees => Reply::Sees(membership.reachable_peers().await),
+            Request::Connections => Reply::Connections(membership.connections()),
             Request::Health => Reply::Health(membership.consensus.health()),
             _ => Reply::NotLeader,
         })

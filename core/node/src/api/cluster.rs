@@ -1,9 +1,12 @@
 //! Routes for membership, failure drills and cluster shutdown.
 
+mod catch_up;
+
 use super::{NodeRef, Route};
 use crate::state::NodeState;
 use crate::state::Running;
 use crate::{address, drill, members, removal};
+use std::sync::Arc;
 use stead_event::NodeId;
 use stead_module::api::{
     Access, ApiError, Extension, Json, JsonBody, NodeInfo, Path, Query, Response, StatusCode, delete, get,
@@ -45,10 +48,24 @@ pub(super) fn member_routes() -> Vec<Route> {
         post("/api/v1/cluster/ticket", "cluster", "Creates a join ticket", ticket)
             .reserved()
             .created::<wire::Ticket>(),
-        post("/api/v1/cluster/approve", "cluster", "Approves a join request", approve)
-            .reserved()
-            .takes::<wire::Approve>()
-            .json::<wire::NodeName>(),
+        post(
+            "/api/v1/cluster/approve",
+            "cluster",
+            "Approves a join request, and waits until the node has caught up",
+            approve,
+        )
+        .reserved()
+        .query::<wire::ApproveQuery>()
+        .takes::<wire::Approve>()
+        .json::<wire::NodeName>(),
+        post(
+            "/api/v1/cluster/nodes/{node}/catch-up",
+            "cluster",
+            "Waits until a new member has caught up",
+            wait_for_member,
+        )
+        .takes::<wire::CatchUp>()
+        .steps::<wire::CaughtUp>(),
         put("/api/v1/cluster/nodes/{node}/drain", "cluster", "Drains a node, or cancels the drain", drain)
             .takes::<wire::Drain>()
             .status(204),
@@ -94,6 +111,7 @@ impl NodeState {
     pub(crate) async fn approve(&self, code: &str) -> Result<String, ApiError> {
         let running = self.running()?;
         self.registry.require_promoted("add nodes")?;
+        self.share_founder_options().await?;
         let node = running.raft.approve(code).await.map_err(members::api_error)?;
         self.remember_mesh(running)?;
         Ok(node.to_string())
@@ -160,10 +178,33 @@ async fn ticket(node: NodeRef) -> Result<(StatusCode, Json<wire::Ticket>), ApiEr
 
 async fn approve(
     node: NodeRef,
+    Query(query): Query<wire::ApproveQuery>,
     JsonBody(request): JsonBody<wire::Approve>,
 ) -> Result<Json<wire::NodeName>, ApiError> {
-    let node = node.approve(&request.code).await?;
-    Ok(Json(wire::NodeName { node }))
+    let member = NodeId(node.approve(&request.code).await?);
+
+    if !query.no_wait {
+        catch_up::wait(&node, &member, wire::CatchUp { undo_join: true }, Arc::new(|_| {})).await?;
+    }
+    Ok(Json(wire::NodeName { node: member.0 }))
+}
+
+async fn wait_for_member(
+    node: NodeRef,
+    Path(name): Path<String>,
+    JsonBody(request): JsonBody<wire::CatchUp>,
+) -> Response {
+    steps::respond(|progress| async move {
+        let nodes = node.running()?.raft.recorded_nodes();
+        let member = match members::find(&nodes, &name) {
+            Ok(member) => member.node.clone(),
+            // A follower may not have the entry yet that has admitted the node with this id.
+            Err(_) if NodeId(name.clone()).public_key().is_some() => NodeId(name),
+            Err(error) => return Err(members::api_error(error)),
+        };
+
+        catch_up::wait(&node, &member, request, progress).await
+    })
 }
 
 async fn drain(

@@ -8,7 +8,7 @@ use futures::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_client::wire::{Check, Verdict};
-use stead_cluster::{NodeStatus, RaftLog};
+use stead_cluster::{CONNECT_STEP, NodeStatus, RaftLog};
 use stead_event::NodeId;
 use stead_module::codes::{self, Code};
 use stead_module::{Host, MemberError};
@@ -64,10 +64,17 @@ pub(super) async fn checks(node: &NodeState) -> Vec<(Code, Check)> {
         }
         _ => return Vec::new(),
     };
-    let members = tokio::time::timeout(LEADER_TIMEOUT, raft.nodes()).await.unwrap_or_default();
+    let (members, disconnected) =
+        tokio::join!(tokio::time::timeout(LEADER_TIMEOUT, raft.nodes()), connections(raft));
+    let members = members.unwrap_or_default();
+
+    // A missing connection comes first, because it may explain the other findings.
+    let mut checks = Vec::from_iter(disconnected.map(|check| (codes::NODE_OFFLINE, check)));
     if members.iter().all(|member| member.up.is_none()) {
-        return unknown("no leader is reachable", "check the network and the other nodes");
+        checks.extend(unknown("no leader is reachable", "check the network and the other nodes"));
+        return checks;
     }
+
     let online: Vec<_> = members.iter().filter(|member| member.up == Some(true)).collect();
     let peers = online.iter().filter(|member| member.node != node.read.node);
     let peers: Vec<_> = peers.map(|member| member.node.clone()).collect();
@@ -80,10 +87,24 @@ pub(super) async fn checks(node: &NodeState) -> Vec<(Code, Check)> {
     }
     let (sync, reported) =
         tokio::join!(replication(raft, &members, &online, &peers), peer_problems(host, &members, &reachable));
-    let mut checks =
-        vec![(codes::NODE_OFFLINE, reachability(node, &members)), (codes::REDUCED_REDUNDANCY, sync)];
+    checks.extend([(codes::NODE_OFFLINE, reachability(node, &members)), (codes::REDUCED_REDUNDANCY, sync)]);
     checks.extend(reported.into_iter().map(|check| (codes::PEER_UNHEALTHY, check)));
     checks
+}
+
+/// Warns if running members cannot connect to each other.
+async fn connections(raft: &RaftLog) -> Option<Check> {
+    let pairs = raft.disconnected_pairs().await;
+    if pairs.is_empty() {
+        return None;
+    }
+
+    let pairs = pairs
+        .iter()
+        .map(|(one, other)| format!("{} and {}", raft.display_name(one), raft.display_name(other)));
+    let message =
+        format!("these nodes run, but cannot connect to each other: {}", Vec::from_iter(pairs).join("; "));
+    Some(warn("connections", message, CONNECT_STEP))
 }
 
 fn reachability(node: &NodeState, members: &[NodeStatus]) -> Check {

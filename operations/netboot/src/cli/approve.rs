@@ -25,18 +25,6 @@ pub struct InstallArgs {
     /// Encrypt the data partition; a passphrase is read from standard input [default: tpm, if the machine has one]
     #[arg(long, value_name = "METHOD", requires = "disk")]
     encrypt: Option<Encryption>,
-    /// Do not wait until the machine has joined
-    #[arg(long, requires = "disk", conflicts_with = "instead_of")]
-    no_wait: bool,
-}
-
-/// An approved installation.
-#[non_exhaustive]
-pub struct Installation {
-    /// The id of the new node.
-    pub node: String,
-    /// False after `--no-wait`.
-    pub has_joined: bool,
 }
 
 /// Names the disk and its contents before a terminal user confirms.
@@ -62,13 +50,15 @@ fn read_passphrase() -> Result<String, Failure> {
 }
 
 impl InstallArgs {
-    /// Approves an installation and prints its recovery key. Returns `None` for the code of a running node.
+    /// Approves an installation, prints its recovery key, and optionally waits until the machine is admitted. Returns the
+    /// id of the new node, or `None` for the code of a running node.
     pub async fn run(
         &self,
         global: &Global,
         client: &Client,
         code: &str,
-    ) -> Result<Option<Installation>, Failure> {
+        should_wait: bool,
+    ) -> Result<Option<String>, Failure> {
         let Some(disk) = self.disk.clone() else {
             let failure = Failure::usage("this is the code of an installer, so --disk SERIAL is required");
             return match is_installer_code(code) {
@@ -96,10 +86,10 @@ impl InstallArgs {
                 None => {}
             }
         });
-        if !self.no_wait {
+        if should_wait {
             wait(global, client, &approved).await?;
         }
-        Ok(Some(Installation { node: approved.node, has_joined: !self.no_wait }))
+        Ok(Some(approved.node))
     }
 }
 

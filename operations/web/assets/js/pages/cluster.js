@@ -1,10 +1,10 @@
 // Cluster: its nodes, what each sits behind, where copies stand, what may fail, who waits to be let in.
 
-import { ask, get, path, post, remove } from '../api.js';
+import { ask, get, path, post, query, remove, steps } from '../api.js';
 import { h, icon, put } from '../dom.js';
 import { bytes, count, decimal, many, nodeLabel, span } from '../format.js';
 import { lossList } from '../losses.js';
-import { attempt, card, copyButton, dialog, failed, field, figure, form, table, toast, waiting } from '../ui.js';
+import { attempt, capital, card, copyButton, dialog, failed, field, figure, form, table, toast, waiting } from '../ui.js';
 
 const REFRESH_MS = 2000;
 const STATES = { up: ['good', 'badge on', 'online'], away: ['bad', 'badge bad', 'offline'], asleep: ['good', 'badge', 'asleep'], unknown: ['warn', 'badge warn', 'unknown'] };
@@ -13,6 +13,9 @@ const DRILL_S = 30;
 
 // The drill that was begun here: what fails, and until when. It ends by itself, also where this page is closed.
 let trial;
+
+// The joins that were approved here and are still running. They continue while another page is open.
+const joining = h('div', { class: 'stack', hidden: true });
 
 const unknown = () => h('span', { class: 'quiet' }, 'unknown');
 
@@ -154,6 +157,19 @@ function trying(slot, reload) {
   if (trial) slot.querySelector('time').textContent = span(left);
 }
 
+/** @param {{name: string, reason: string}[]} stops @returns {HTMLElement} */
+function stopped(stops) {
+  return h('div', {}, h('span', { class: 'badge warn' }, icon('warn'), `available, except ${stops.map((role) => role.name).join(', ')}`),
+    stops.map((role) => h('p', { class: 'quiet' }, role.reason)));
+}
+
+/** The services that one node provides at a time. @param {{name: string, holder?: string, standby: string[]}[]} all @returns {HTMLElement} */
+function roles(all) {
+  return h('div', { class: 'scroll', tabindex: '0', role: 'region', 'aria-label': 'The node of each service' }, h('table', {},
+    h('thead', {}, h('tr', {}, ['Service', 'Runs on', 'Can move to'].map((text) => h('th', { scope: 'col' }, text)))),
+    h('tbody', {}, all.map((role) => h('tr', {}, h('td', {}, role.name), h('td', {}, role.holder ?? 'no node'), h('td', {}, role.standby.join(', ') || 'no other node'))))));
+}
+
 function losses(cluster, me, reload) {
   // Red badges would suggest that something has failed.
   if (cluster.nodes.length === 1) {
@@ -172,14 +188,40 @@ function losses(cluster, me, reload) {
     h('p', {}, h('strong', {}, figure(many(cluster.can_lose, 'node'), 'The number of nodes that can currently fail without data loss or downtime.')), ` can fail: ${cluster.because}.`),
     h('div', { class: 'scroll', tabindex: '0', role: 'region', 'aria-label': 'Impact of each failure' }, h('table', {},
       h('thead', {}, h('tr', {}, ['Failure', 'Data', 'Service', 'Nodes'].map((text) => h('th', { scope: 'col' }, text)), h('th', { scope: 'col' }, h('span', { class: 'unseen' }, 'Actions')))),
-      h('tbody', {}, (cluster.losses ?? []).map((loss) => h('tr', {}, h('td', {}, `${loss.kind} ${loss.name}`), h('td', {}, data(loss)), h('td', {}, service(loss)), h('td', { class: 'quiet' }, loss.nodes.join(', ')),
-        h('td', {}, me.may_operate && tries(loss) && h('button', { class: 'small', type: 'button', 'aria-label': `Drill: failure of ${loss.kind} ${loss.name}`, onclick: () => drill(loss, reload) }, 'Drill'))))))));
+      h('tbody', {}, (cluster.losses ?? []).map((loss) => h('tr', {}, h('td', {}, `${loss.kind} ${loss.name}`), h('td', {}, data(loss)), h('td', {}, loss.service_goes_on && loss.stops?.length ? stopped(loss.stops) : service(loss)), h('td', { class: 'quiet' }, loss.nodes.join(', ')),
+        h('td', {}, me.may_operate && tries(loss) && h('button', { class: 'small', type: 'button', 'aria-label': `Drill: failure of ${loss.kind} ${loss.name}`, onclick: () => drill(loss, reload) }, 'Drill'))))))),
+    cluster.roles?.length > 0 && roles(cluster.roles));
+}
+
+/** Shows the progress of an approved node until it has caught up. @param {string} id @param {string} name @param {() => void} reload @returns {Promise<void>} */
+async function followJoin(id, name, reload) {
+  const bar = h('progress', { 'aria-label': `Progress of ${name}` });
+  const row = h('div', { class: 'note info' }, h('p', { class: 'grow' }, h('strong', {}, name), ' is approved, and is catching up.'), bar);
+  joining.append(row);
+  joining.hidden = false;
+
+  try {
+    const { warnings } = await steps(path('cluster', 'nodes', id, 'catch-up'), { undo_join: true }, ({ done, total }) => {
+      if (total) Object.assign(bar, { max: total, value: done });
+    });
+    toast(`Node ${name} joined`);
+    for (const { what, next } of warnings) toast(what, { bad: true, next, stays: true });
+  } catch (why) {
+    // The result may arrive long after the click, so it stays until it is dismissed.
+    toast(capital(why.message), { bad: true, next: why.next, stays: true });
+  }
+
+  row.remove();
+  joining.hidden = !joining.firstChild;
+  reload();
 }
 
 async function approve(code, reload) {
   const { waiting: pending = [] } = await get(path('cluster'));
-  const { node: id } = await post(path('cluster', 'approve'), { code });
-  toast(`Node ${nodeLabel(pending.find((node) => node.id === id) ?? { id })} approved`);
+  const { node: id } = await post(path('cluster', 'approve') + query({ no_wait: true }), { code });
+
+  // Not awaited, so that the form closes while the node catches up.
+  followJoin(id, nodeLabel(pending.find((node) => node.id === id) ?? { id }), reload);
   reload();
 }
 
@@ -227,7 +269,7 @@ export default async function cluster({ root, signal, me }) {
     }
   };
   put(root, h('div', { class: 'row' }, h('h1', {}, 'Cluster'), me.may_operate && h('span', { class: 'end row tight' },
-    h('button', { type: 'button', onclick: ticket }, 'Join ticket'), h('button', { class: 'primary', type: 'button', onclick: () => byCode(load) }, icon('plus'), 'Approve node'))), drilled,
+    h('button', { type: 'button', onclick: ticket }, 'Join ticket'), h('button', { class: 'primary', type: 'button', onclick: () => byCode(load) }, icon('plus'), 'Approve node'))), drilled, joining,
     card('Nodes', null, slots.nodes), linked, card('Waiting for approval', null, slots.waiting), card('Fault tolerance', null, slots.losses));
   const busy = () => document.hidden || root.contains(document.activeElement);
   const timer = setInterval(() => {
