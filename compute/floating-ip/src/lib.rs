@@ -19,6 +19,10 @@ use tokio::time::{Instant, sleep};
 const NAME: &str = "floating-ip";
 const PROBLEM: Code = Code(850);
 const INTERVAL: Duration = Duration::from_secs(1);
+/// A holder that fails to set the address for this long leaves it to the other nodes. It outlasts a previous lease.
+const FAILURE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time for which such a node is the last resort.
+const QUARANTINE: Duration = Duration::from_secs(600);
 /// Announcements are repeated, because switches and clients can miss one.
 const ANNOUNCEMENTS: u32 = 5;
 const PROGRAMS: [(&str, &str); 2] = [("ip", "iproute2"), ("arping", "iputils-arping")];
@@ -79,12 +83,20 @@ impl Module for FloatingIpModule {
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
-        let described = host.clone();
-        let lease = host.lease_role(TERMS, move || role(&described));
+        let failed = Arc::new(Mutex::new(None));
+        let described = (host.clone(), failed.clone());
+        let lease = host.lease_role(TERMS, move || role(&described.0, *described.1.lock()));
         host.handle(&lease, |lease, HoldsFloatingAddress| async move { Ok(lease.is_claimed()) });
 
         let outcome = Arc::new(Mutex::new(None));
-        let keeper = Keeper { host: host.clone(), lease, held: None, outcome: outcome.clone() };
+        let keeper = Keeper {
+            host: host.clone(),
+            lease,
+            held: None,
+            failing_since: None,
+            failed,
+            outcome: outcome.clone(),
+        };
         host.health_check(move || {
             let check = |outcome: Result<String, String>| {
                 outcome.map_or_else(
@@ -103,6 +115,9 @@ struct Keeper {
     host: Host,
     lease: Arc<Lease>,
     held: Option<Held>,
+    failing_since: Option<Instant>,
+    /// The last time at which this node had been failing for [`FAILURE_TIMEOUT`].
+    failed: Arc<Mutex<Option<Instant>>>,
     outcome: Arc<Mutex<Option<Result<String, String>>>>,
 }
 
@@ -115,10 +130,13 @@ struct Held {
     _tenure: Tenure,
 }
 
-fn role(host: &Host) -> Option<Role> {
+fn role(host: &Host, failed: Option<Instant>) -> Option<Role> {
     let address = host.settings::<Settings>().ok()?.address?;
     let role = Role::new("floating address").needs(Need::Carries(roles::SMB));
     Some(match interface(address) {
+        Ok(_) if failed.is_some_and(|failed| failed.elapsed() < QUARANTINE) => {
+            role.limit(Fit::LastResort, "it has failed to set the address")
+        }
         Ok(_) => role,
         Err(failure) => role.limit(Fit::Unable, failure.message),
     })
@@ -134,7 +152,8 @@ fn interface(address: Ipv4Addr) -> Result<String, Failure> {
         return Err(problem(format!("this node {lack}")));
     }
     let interfaces = if_addrs::get_if_addrs().map_err(problem)?;
-    let networks = interfaces.iter().filter_map(|interface| match (&interface.addr, interface.ip()) {
+    let connected = interfaces.iter().filter(|interface| interface.is_oper_up());
+    let networks = connected.filter_map(|interface| match (&interface.addr, interface.ip()) {
         (if_addrs::IfAddr::V4(own), IpAddr::V4(ip)) if own.prefixlen < 32 && !ip.is_loopback() => {
             Some((Ipv4Net::new(ip, own.prefixlen).ok()?, &interface.name))
         }
@@ -147,7 +166,7 @@ fn interface(address: Ipv4Addr) -> Result<String, Failure> {
             Ok(name.clone())
         }
         Some(_) => Err(problem(format!("{address} is this node's own address, or not that of a host"))),
-        None => Err(problem(format!("no network of this node has {address}"))),
+        None => Err(problem(format!("no connected network of this node has {address}"))),
     }
 }
 
@@ -201,6 +220,7 @@ impl Keeper {
         let address = self.host.settings::<Settings>()?.address;
         let tenure = self.lease.tenure();
         if tenure.is_err() {
+            self.failing_since = None;
             self.release().await;
         }
 
@@ -208,8 +228,12 @@ impl Keeper {
         let interface = interface(address)?;
         match tenure {
             Ok(tenure) => {
-                self.renew(address, &interface, tenure).await?;
-                Ok(format!("this node holds {address}"))
+                let result = self.renew(address, &interface, tenure).await;
+                self.failing_since = result.is_err().then(|| self.failing_since.unwrap_or_else(Instant::now));
+                if self.failing_since.is_some_and(|since| since.elapsed() >= FAILURE_TIMEOUT) {
+                    *self.failed.lock() = Some(Instant::now());
+                }
+                result.map(|()| format!("this node holds {address}"))
             }
             Err(Standby::HeldBy(node)) => {
                 Ok(format!("node {} holds {address}", self.host.cluster().display_name(&node)))

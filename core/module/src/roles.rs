@@ -174,19 +174,24 @@ impl Host {
         for (node, response) in offers {
             let holds = incumbent == Some(node);
             let is_preferred = role.preferred.as_ref() == Some(node);
-            let assumed = if is_preferred { Fit::Preferred } else { Fit::Able };
 
             let fit = match response {
                 Ok(offers) => offers.first().map_or(Fit::Unable, |offer| offer.fit),
-                // During an upgrade, a member of the previous release makes no offers, and acts on these two facts.
-                Err(MemberError::Unsupported) if holds || is_preferred => assumed,
+                // During an upgrade, a member of the previous release makes no offers, but keeps a role that it has.
+                Err(MemberError::Unsupported) if is_preferred => Fit::Preferred,
+                Err(MemberError::Unsupported) if holds && self.is_draining(node) => Fit::LastResort,
+                Err(MemberError::Unsupported) if holds => Fit::Able,
                 // One slow response, or one broken path, must not move a role.
-                Err(_) if holds && !self.is_offline(node).await => assumed,
+                Err(_) if holds && !self.is_offline(node).await => Fit::Preferred,
                 Err(_) => Fit::Unable,
             };
             candidates.push(Candidate { node, fit, holds });
         }
         choose(candidates).cloned()
+    }
+
+    fn is_draining(&self, node: &NodeId) -> bool {
+        self.cluster().members().iter().any(|member| member.node == *node && member.draining)
     }
 
     /// Whether the leader has lost contact with a member.

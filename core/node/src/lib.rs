@@ -51,6 +51,7 @@ pub mod recovery;
 mod removal;
 mod replication_policy;
 pub mod restore;
+mod roles;
 mod root;
 mod scrub;
 mod seal;

@@ -4,6 +4,7 @@ use super::join_target::{JoinTarget, unspecified_like};
 use crate::config::{Live, Revision};
 use crate::directory::{self, Directory, RootCredential, write_private};
 use crate::journals::{self, InUse};
+use crate::roles::Roles;
 use crate::state::NodeState;
 use crate::{inventory, machine};
 use ed25519_dalek::SigningKey;
@@ -208,7 +209,7 @@ pub(super) async fn join(
     };
     let ticket = joining.target.find(listen.ip()).await?;
     let joined = stead_cluster::join(&ticket, options, &*joining.on_code, (rng, tasks)).await;
-    let Joined { number, endpoint, secrets, members } = joined.map_err(failure)?;
+    let Joined { number, endpoint, secrets, mut members } = joined.map_err(failure)?;
     let given: Shared = serde_json::from_slice(&secrets)
         .map_err(|e| Failure::new(codes::CLUSTER, format!("invalid join response from the cluster: {e}")))?;
     let mut storage_key = [0; 32];
@@ -224,6 +225,12 @@ pub(super) async fn join(
     if given.settings.revision > 0 {
         let data = directory.path();
         given.settings.save(data, directory.mirror()).map_err(|error| Failure::io(data.display(), &error))?;
+    }
+
+    // A member behind a port forward does not advertise the address at which this node has reached it.
+    if let Some((_, addresses)) = members.iter_mut().find(|(node, _)| *node == ticket.node) {
+        addresses.retain(|address| !ticket.addresses.contains(address));
+        *addresses = [ticket.addresses.as_slice(), addresses.as_slice()].concat();
     }
     let membership =
         Membership { number, port: endpoint.port(), address: Some(lasting(listen.ip())), known: members };
@@ -261,8 +268,13 @@ pub(super) fn find<'a>(nodes: &'a [NodeStatus], name: &str) -> Result<&'a NodeSt
 /// The cluster as the API tells it.
 pub(super) async fn cluster(raft: &Arc<RaftLog>, state: &NodeState) -> wire::Cluster {
     let own = &state.read.node;
-    let (mut nodes, waiting, copies, is_current) =
-        tokio::join!(raft.nodes(), raft.pending_joins(), raft.repair_progress(), journals::catch_up(state));
+    let (mut nodes, waiting, copies, is_current, roles) = tokio::join!(
+        raft.nodes(),
+        raft.pending_joins(),
+        raft.repair_progress(),
+        journals::catch_up(state),
+        Roles::survey(state),
+    );
     // A member that has just failed is marked offline while the requests above time out.
     if nodes.iter().any(|node| node.up == Some(true) && node.node != *own && !copies.contains_key(&node.node))
     {
@@ -299,7 +311,9 @@ pub(super) async fn cluster(raft: &Arc<RaftLog>, state: &NodeState) -> wire::Clu
         leader: nodes.iter().find(|node| node.leader).map(name),
         can_lose,
         because,
-        losses: survival.losses.iter().map(|loss| shown_loss(loss, &nodes, &survivable)).collect(),
+        losses: survival.losses.iter().map(|loss| shown_loss(loss, &nodes, &survivable, &roles)).collect(),
+        roles: roles.list(&nodes),
+        roles_unchecked: roles.is_unchecked(),
         waiting: waiting.collect(),
         nodes: nodes.iter().map(|node| shown(node, own, copies.get(&node.node))).collect(),
     }
@@ -379,7 +393,7 @@ pub(super) fn voting(votes: &[(usize, usize)]) -> String {
     }
 }
 
-fn shown_loss(loss: &Loss, nodes: &[NodeStatus], survivable: &[Loss]) -> wire::NodeLoss {
+fn shown_loss(loss: &Loss, nodes: &[NodeStatus], survivable: &[Loss], roles: &Roles) -> wire::NodeLoss {
     let called = |id: &str| {
         let node = nodes.iter().find(|node| node.node.0 == id);
         node.map_or_else(|| id.to_owned(), |node| node.label.clone())
@@ -395,6 +409,7 @@ fn shown_loss(loss: &Loss, nodes: &[NodeStatus], survivable: &[Loss]) -> wire::N
         data_stays: loss.data_stays,
         unverified: !loss.data_stays && survivable.iter().any(|other| other.nodes == loss.nodes),
         service_goes_on: loss.service_goes_on,
+        stops: roles.stopped_by(loss, nodes),
         votes: loss.votes.0 as u64,
         quorum: loss.votes.1 as u64,
     }

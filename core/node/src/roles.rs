@@ -4,8 +4,8 @@ use crate::state::NodeState;
 use stead_client::wire;
 use stead_cluster::NodeStatus;
 use stead_event::NodeId;
-use stead_module::Responses;
 use stead_module::roles::{Forecast, Offer, forecast};
+use stead_module::{MemberError, Responses};
 use stead_placement::survive::Loss;
 
 /// The members' offers for all roles.
@@ -31,7 +31,16 @@ impl Roles {
         }
     }
 
+    /// Whether a member of the previous release may hold a role without reporting it.
+    pub fn is_unchecked(&self) -> bool {
+        self.0.iter().any(|(_, offers)| matches!(offers, Err(MemberError::Unsupported)))
+    }
+
     fn forecasts(&self) -> Vec<Forecast<'_>> {
+        if self.is_unchecked() {
+            return Vec::new();
+        }
+
         forecast(
             self.0.iter().flat_map(|(node, offers)| offers.iter().flatten().map(move |offer| (node, offer))),
         )

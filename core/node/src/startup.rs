@@ -370,6 +370,7 @@ impl Startup {
         reclaim::serve_peers(&state);
         clock::serve_peers(&state);
         machine::serve_peers(&registry);
+        registry.serve_role_offers(CORE);
         repair_rate::serve_peers(&registry, live);
         crate::links::start(&state, &raft, mesh.listen.ip());
         raft.on_peer_request(Box::new(move |request| registry.dispatch(&request)));

@@ -150,7 +150,8 @@ async fn list(
     let session = models.connect(&caller, &name, None).await?;
     let (attachments, is_truncated) = models.attachments(session, query.after).await?;
 
-    Ok(([("x-stead-truncated", is_truncated.to_string())], Json(attachments)).into_response())
+    Ok(([(stead_module::api::wire::TRUNCATED_HEADER, is_truncated.to_string())], Json(attachments))
+        .into_response())
 }
 
 async fn read(

@@ -14,6 +14,7 @@ use stead_auth::Identity;
 use stead_event::{NodeId, Timestamp};
 use stead_module::api::ApiError;
 use stead_module::{Failure, Host};
+use subtle::ConstantTimeEq;
 
 const PURPOSE: &str = "console session";
 /// A session ends after this long without a request.
@@ -31,6 +32,8 @@ const SYNC_RETRY: Duration = Duration::from_secs(1);
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Session {
     handle: ConsoleSession,
+    /// See [`Sessions::binding`].
+    binding: String,
     /// A request that changes something must repeat this in a header.
     pub(crate) csrf: String,
     /// Whether the cookie is `Secure`. Behind an untrusted TLS proxy, later requests do not reveal that.
@@ -134,7 +137,9 @@ impl Sessions {
         }
 
         let csrf = hex::encode(context.rng.bytes::<32>());
-        let session = Session { handle, csrf, secure, used: now, node: context.node.clone() };
+        let identity = context.credentials().find_in_any_tenant(&handle.access_key).ok();
+        let binding = self.binding(identity.as_deref());
+        let session = Session { handle, binding, csrf, secure, used: now, node: context.node.clone() };
         self.record_use(&session, true);
         Some(session)
     }
@@ -169,19 +174,40 @@ impl Sessions {
     pub(crate) fn verify(&self, session: &Session) -> Result<Arc<Identity>, Refusal> {
         self.check_open(session)?;
 
-        match session.handle.access_key.as_str() {
-            "" => Ok(self.root().unwrap_or_else(|| Identity::local("root"))),
-            key => self.host.context().credentials().find_in_any_tenant(key).map_err(|error| match error {
-                stead_auth::identity::CredentialError::Unknown(_) => Refusal::SignedOut,
-                // The views are rebuilding, or the user's encryption key has not arrived yet.
-                _ => Refusal::Unverified,
-            }),
+        let identity = match session.handle.access_key.as_str() {
+            // Without a root key, no secret backs the cookie, so only the process that made it trusts it.
+            "" if self.began_here(session) => None,
+            "" => return Err(Refusal::SignedOut),
+            key => Some(self.host.context().credentials().find_in_any_tenant(key).map_err(
+                |error| match error {
+                    stead_auth::identity::CredentialError::Unknown(_) => Refusal::SignedOut,
+                    // The views are rebuilding, or the user's encryption key has not arrived yet.
+                    _ => Refusal::Unverified,
+                },
+            )?),
+        };
+
+        if !bool::from(self.binding(identity.as_deref()).as_bytes().ct_eq(session.binding.as_bytes())) {
+            return Err(Refusal::SignedOut);
         }
+        Ok(identity.or_else(|| self.root()).unwrap_or_else(|| Identity::local("root")))
     }
 
-    /// Whether a response may continue. With `is_active`, this counts as a use. The API checks the access key.
+    /// Ties a session to the cluster's newest key and to its access key's secret. A rotation then also ends a session
+    /// with a running request, and the cluster's key from an old backup cannot make one for a newer access key.
+    fn binding(&self, identity: Option<&Identity>) -> String {
+        let secret = identity.map(Identity::secret).unwrap_or_default();
+        hex::encode(self.host.context().secrets.newest().sign(PURPOSE, secret.as_bytes()))
+    }
+
+    /// Whether a response may continue. With `is_active`, this counts as a use.
     pub(crate) fn keep_alive(&self, session: &Session, is_active: bool) -> bool {
-        let is_open = self.check_open(session).is_ok();
+        let is_open = match self.verify(session) {
+            Ok(_) => true,
+            // A rebuild of the views must not end a download.
+            Err(Refusal::Unverified) => self.check_open(session).is_ok(),
+            Err(Refusal::SignedOut) => false,
+        };
         if is_open && is_active {
             self.record_use(session, false);
         }
@@ -279,7 +305,14 @@ mod tests {
             access_key: "KEY".into(),
             expires: at(ConsoleSession::SECONDS),
         };
-        Session { handle, csrf: String::new(), secure: true, used, node: NodeId::from_public_key(&[1; 32]) }
+        Session {
+            handle,
+            binding: String::new(),
+            csrf: String::new(),
+            secure: true,
+            used,
+            node: NodeId::from_public_key(&[1; 32]),
+        }
     }
 
     #[test]

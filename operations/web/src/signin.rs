@@ -87,6 +87,8 @@ impl Web {
         let access_key =
             redeemed.map_err(|error| issuer_unavailable(&error, "run `stead console` for a new link"))?;
 
+        // The link's key may just have been created on another node.
+        self.0.sessions.sync().await;
         access_key.ok_or_else(|| invalid_link().into())
     }
 

@@ -20,7 +20,7 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
             "can_lose": cluster.can_lose,
             "because": cluster.because,
             "losses": cluster.losses,
-            "roles": cluster.roles,
+            "roles": (!cluster.roles_unchecked).then_some(&cluster.roles),
             "workloads": risks,
             "disks": pool.ok().map(|pool| pool.disks),
         }));
@@ -29,6 +29,9 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
     output::line(format!("fault tolerance: {}", spare(&cluster)));
     losses(&cluster.losses, risks.as_deref().unwrap_or_default()).print();
     cluster.losses.iter().for_each(print_stops);
+    if cluster.roles_unchecked {
+        output::notice("SMB, backups and the other roles were not checked; upgrade all nodes first");
+    }
     if risks.is_none() {
         output::notice(
             "apps and virtual machines were not checked; that needs `compute:Read` and an upgraded node",

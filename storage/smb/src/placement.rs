@@ -86,14 +86,7 @@ impl Needs {
             return None;
         }
 
-        let floating = self.floating_address();
-        let preferred = preferred(&self.host).unwrap_or_default().filter(|_| floating.is_none());
-
-        // The operator's choice stands, even if other machines cannot reach that node.
-        let mut role = Role::new(roles::SMB);
-        if preferred.as_ref() != Some(&self.host.context().node) {
-            role = role.needs(Need::Listener(NAME)).needs(Need::MainSite);
-        }
+        let mut role = Role::new(roles::SMB).needs(Need::Listener(NAME)).needs(Need::MainSite);
         if let Err(failure) = samba::check_machine() {
             role = role.limit(Fit::Unable, failure.message);
         }
@@ -101,8 +94,8 @@ impl Needs {
             role = role.limit(Fit::LastResort, "Samba has failed on it repeatedly");
         }
 
-        Some(match floating {
-            None => role.prefer(preferred),
+        Some(match self.floating_address() {
+            None => role.prefer(preferred(&self.host).unwrap_or_default()),
             Some(_) if !self.host.registry().is_running("floating-ip") => {
                 role.limit(Fit::Unable, "it does not run the module floating-ip")
             }

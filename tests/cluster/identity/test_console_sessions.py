@@ -6,6 +6,7 @@ import http.client
 import json
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import pytest
 from access import fetch
@@ -255,3 +256,21 @@ def test_one_key_cannot_fill_the_log_with_sign_outs(cluster):
     assert bystander.statuses([node]) == [401]
     assert Browser().send(node, "/session", "POST", key_proof(node, key)) == 429
     assert as_owner(node).statuses([node]) == [200]
+
+
+def test_a_running_request_does_not_renew_its_cookie_after_a_rotation(cluster):
+    first, second = cluster.of(2).nodes
+    key = first.json("key", "create", "root")
+    browser = with_key(first, key)
+
+    # The response of another node renews the cookie. The node checks the session before it asks for the body.
+    connection = http.client.HTTPConnection(urlsplit(second.ready["endpoints"]["web"]).netloc, timeout=60)
+    body = json.dumps({"bucket": "box", "key": "file"}).encode()
+    headers = {"cookie": browser.cookie, "x-stead-csrf": browser.csrf, "content-type": "application/json"}
+    connection.request("POST", "/api/v1/uploads", headers=headers | {"content-length": len(body), "expect": "100-continue"})
+    assert connection.sock.recv(4096).startswith(b"HTTP/1.1 100")
+
+    ok(first, key, "POST", "access/rotate")
+    wait_for(lambda: browser.statuses([first, second]) == [401, 401])
+    connection.send(body)
+    assert connection.getresponse().getheader("set-cookie") is None

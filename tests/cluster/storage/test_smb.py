@@ -552,3 +552,34 @@ def test_the_floating_address_fails_over_and_is_announced(floating):
     wait_for(lambda: alice.status() == "OK")
     assert [alice.get(name) for name in ("before", "after")] == [b"one", b"two"]
     wait_for(lambda: socket.inet_aton(address) in query_mdns("_smb"), 20)
+
+
+def test_the_floating_address_goes_to_a_node_that_can_serve(hosts):
+    require_fuse()
+    address = "10.88.0.100"
+    first = hosts.found("--enable", "floating-ip")
+    others = [hosts.add("--enable", "smb") for _ in range(2)]
+    hosts.settle()
+
+    # The address is in another network than the cluster's traffic, so a node can lose only its link.
+    def connect(node):
+        script = f"ip link add lan type veth peer name switch; ip address add 10.88.0.{node.number}/24 dev lan"
+        node.host.inside("sh", "-ec", f"{script}; ip link set lan up; ip link set switch up")
+
+    def holders():
+        return [node for node in hosts.nodes if address in subprocess.check_output([*node.prefix, "ip", "address"], text=True)]
+
+    connect(first)
+    first.run("config", "set", "floating-ip.address", address)
+    wait_for(lambda: holders() == [first])
+
+    for node in others:
+        connect(node)
+    first.s3().create_bucket(Bucket="box")
+    others[0].run("smb", "add", "box")
+    (server,) = wait_for(lambda: [node for node in others if node.json("smb", "list")["serving"]])
+    assert holders() == [server]
+
+    server.host.inside("ip", "link", "set", "switch", "down")
+    others.remove(server)
+    wait_for(lambda: holders() == others and others[0].json("smb", "list")["serving"])

@@ -22,6 +22,9 @@ pub struct Cluster {
     /// The services that one node provides at a time.
     #[serde(default)]
     pub roles: Vec<ClusterRole>,
+    /// `roles` and each loss's `stops` are empty, because a member runs a release that does not report them.
+    #[serde(default)]
+    pub roles_unchecked: bool,
     /// Pending join requests.
     #[serde(default)]
     pub waiting: Vec<WaitingNode>,

@@ -60,7 +60,13 @@ struct State {
     claim: Option<(Position, Instant)>,
     /// The start of the last renewal. `None` until all earlier holders have stopped.
     renewed: Option<Instant>,
+    /// The last other member that the record named. It may have been removed since, and still be running.
+    previous: Option<NodeId>,
     standby: Standby,
+}
+
+impl State {
+    const UNUSED: Self = Self { claim: None, renewed: None, previous: None, standby: Standby::Unused };
 }
 
 /// This node's part in placing an exclusive role.
@@ -87,7 +93,7 @@ impl Host {
             host: self.clone(),
             terms,
             describe: Box::new(describe),
-            state: Mutex::new(State { claim: None, renewed: None, standby: Standby::Unused }),
+            state: Mutex::new(State::UNUSED),
             tenures: Arc::default(),
             round: tokio::sync::Mutex::default(),
         });
@@ -140,7 +146,7 @@ impl Lease {
     pub async fn refresh(&self) {
         let _round = self.round.lock().await;
         let Some(role) = (self.describe)() else {
-            *self.state.lock() = State { claim: None, renewed: None, standby: Standby::Unused };
+            *self.state.lock() = State::UNUSED;
             return;
         };
 
@@ -175,6 +181,9 @@ impl Lease {
         };
         let is_holder = holder.as_ref() == Some(own);
         self.observe(role, is_holder.then_some(revision), started);
+        if self.host.cluster().peer_ids().iter().any(|(peer, _)| Some(peer) == holder.as_ref()) {
+            self.state.lock().previous = holder.clone();
+        }
 
         // A role without a holder goes to the first node that asks for it, unless another fits better.
         let offers = self.host.role_offers(Some(&role.name)).await;
@@ -223,16 +232,19 @@ impl Lease {
     ///
     /// Each claimant offers its claim before it reads the other offers, so at least one of two sees the other.
     fn activate(&self, role: &Role, offers: &Responses<Vec<Offer>>, started: Instant) -> bool {
-        let mut others = offers.iter().filter(|(node, _)| *node != self.host.context().node);
-        let all_stopped = others
-            .all(|(_, offers)| offers.as_ref().is_ok_and(|offers| !offers.iter().any(|offer| offer.holds)));
-
         let mut state = self.state.lock();
+        let has_stopped = |offers: &Vec<Offer>| !offers.iter().any(|offer| offer.holds);
+        let was_asked = |previous: &NodeId| offers.iter().any(|(node, _)| node == previous);
+
+        let mut others = offers.iter().filter(|(node, _)| *node != self.host.context().node);
+        let all_stopped = others.all(|(_, offers)| offers.as_ref().is_ok_and(has_stopped))
+            && state.previous.as_ref().is_none_or(was_asked);
         let has_waited =
             state.claim.is_some_and(|(_, seen)| seen.elapsed() >= self.terms.duration + STOP_TIME);
         if state.renewed.is_none() && (all_stopped || has_waited) {
             tracing::info!(role = role.name, all_stopped, "this node takes over a role");
             state.renewed = Some(started);
+            state.previous = None;
         }
         state.renewed.is_some()
     }

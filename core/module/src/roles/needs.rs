@@ -25,7 +25,7 @@ pub enum Need {
     MainSite,
     /// This module must listen on an address that other machines can reach.
     Listener(&'static str),
-    /// The role of this name runs wherever this one does, so the node should be able to hold it too.
+    /// The role of this name runs wherever this one does, so a node that can hold both is preferred.
     Carries(&'static str),
     /// See [`Role::limit`].
     Limit(Fit, String),
@@ -56,15 +56,29 @@ impl Host {
         for need in &role.needs {
             limits.extend(self.limit_of(need, is_preferred).await);
         }
-        let members = self.cluster().members();
-        if !is_preferred && members.iter().any(|member| member.node == *own && member.draining) {
+        if !is_preferred && self.is_draining(own) {
             limits.push((Fit::LastResort, "it is being drained".to_owned()));
         }
 
-        let best = if is_preferred { Fit::Preferred } else { Fit::Able };
+        let best = if is_preferred || self.can_carry(role).await { Fit::Preferred } else { Fit::Able };
         let (fit, reason) = limits.into_iter().min().unzip();
         let holds = role.is_held || (role.follows_leader && self.context().is_leader());
         Offer { role: role.name.clone(), fit: fit.unwrap_or(best), reason, holds }
+    }
+
+    /// Whether another role depends on this one, and this node can hold it.
+    async fn can_carry(&self, role: &Role) -> bool {
+        for need in &role.needs {
+            if let Need::Carries(other) = need {
+                return self
+                    .registry()
+                    .local_offers(Some(other))
+                    .await
+                    .iter()
+                    .any(|offer| offer.fit >= Fit::Able);
+            }
+        }
+        false
     }
 
     /// The best fit that a need allows, and the reason, unless this node meets it.
@@ -75,6 +89,7 @@ impl Host {
                 let fit = if is_preferred { Fit::LastResort } else { Fit::Unable };
                 Some((fit, format!("it does not have {}", path.display())))
             }
+            // The operator's choice stands, even if other machines cannot reach that node.
             Need::MainSite if is_preferred => None,
             Need::MainSite => {
                 let members = self.cluster().members();
@@ -83,16 +98,12 @@ impl Host {
             }
             Need::Listener(module) => match self.registry().listener_address(module) {
                 None => Some((Fit::Unable, format!("it does not run the module {module}"))),
-                Some(address) if address.ip().is_loopback() => {
+                Some(address) if address.ip().is_loopback() && !is_preferred => {
                     Some((Fit::LastResort, format!("its module {module} listens only on loopback")))
                 }
                 Some(_) => None,
             },
-            Need::Carries(role) => {
-                let offers = self.registry().local_offers(Some(role)).await;
-                let offer = offers.into_iter().find(|offer| offer.fit == Fit::Unable)?;
-                Some((Fit::LastResort, offer.reason?))
-            }
+            Need::Carries(_) => None,
             Need::Limit(fit, reason) => Some((*fit, reason.clone())),
         }
     }
