@@ -122,6 +122,8 @@ Benchmarks (complete runs update docs/internals/benchmarks.md):
       Ordered delivery to one webhook
   bench cluster [--rounds N] [--losses N]
       Three nodes against Garage, leader failover and idle resource use
+  bench failover [--rounds N]
+      The time until each service works again after a node's death; needs root
   bench copies [--only erasure|repair|many]... [--rounds N] [--gib N]
                [--nodes N]
       Erasure coding, node repair (needs 31 GiB of disk) and a 44-node cluster

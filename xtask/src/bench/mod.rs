@@ -8,6 +8,7 @@ mod content;
 mod copies;
 mod database;
 mod disks;
+mod failover;
 mod files;
 mod footprint;
 mod https;
@@ -46,7 +47,7 @@ use crate::{Outcome, paths, process};
 
 type Benchmark = fn(Args) -> Outcome;
 
-const BENCHMARKS: [(&str, Benchmark); 33] = [
+const BENCHMARKS: [(&str, Benchmark); 34] = [
     ("s3", s3::run),
     ("database", database::run),
     ("streams", streams::run),
@@ -55,6 +56,7 @@ const BENCHMARKS: [(&str, Benchmark); 33] = [
     ("footprint", footprint::run),
     ("soak", soak::run),
     ("cluster", cluster::run),
+    ("failover", failover::run),
     ("https", https::run),
     ("identity", identity::run),
     ("scale", scale::run),

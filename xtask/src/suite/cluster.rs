@@ -69,6 +69,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("database_docs", &["curl", "psql", "valkey-server"]),
     ("models_mongodb", &["mongod"]),
     ("deploy", &["minio", "runc", "systemd-analyze"]),
+    ("first_three", &["curl", "dig", "runc", "smbclient", "smbd", super::tools::SAMBA_MODULES]),
     ("fuse", &["flock", "git"]),
     ("mount_attributes", &["setfacl", "setpriv"]),
     ("mount_write_back", &["git", "rsync", "setfacl"]),
