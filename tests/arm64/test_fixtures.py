@@ -54,11 +54,12 @@ from test_grants import (
 from test_matrix import MODULES, SEPARATE_KINDS, SEPARATE_OPTIONS, TIMEOUT, start
 from test_offsite import test_the_first_format_of_encrypted_backups_restores
 from test_replicas import test_the_recorded_replicas_open
+from test_roles_fixture import test_the_owner_of_a_target_and_a_sign_out_open
 
 COVERED = """
 accounts-2 backup-1 backup-1d823f41 bindings-2 cluster-1d823f41 cluster-2bb81c58 cluster-5e0e1292 compute-2 data-1 extents-2
 files-2 information-2 journals-2 node-1d823f41 node-2bb81c58 pool-1d823f41 blocks-1d823f41 backup-parity-2
-replicas-3 tls-2 keys-1d823f41 grants-3 names-3 volume-use-3 permissions-3 history-3 apps-3 databases-3
+replicas-3 tls-2 keys-1d823f41 grants-3 names-3 volume-use-3 permissions-3 history-3 apps-3 databases-3 roles-3
 """
 # The mirror module needs openat2, which QEMU 7.2 does not implement.
 EMULATED_MODULES = [word.replace("mirror,", "") for word in MODULES]

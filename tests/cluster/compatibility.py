@@ -22,6 +22,7 @@ from information import add_schema
 from nbd import FUA, connect, fill
 from nodes import BINARY, Node, wait_for
 from pools import Disks
+from role_forms import populate_roles
 from shares import mounted
 
 FIXTURES = Path(__file__).parent.parent / "compat"
@@ -343,6 +344,8 @@ def record(name, node):
         populate_apps(node)
     elif name.startswith("databases"):
         populate_databases(node)
+    elif name.startswith("roles"):
+        populate_roles(node)
     elif name.startswith("bindings"):
         populate_bindings(node)
     elif name.startswith("keys"):
