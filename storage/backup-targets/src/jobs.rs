@@ -40,7 +40,7 @@ impl Backups {
         loop {
             if self.running.lock().insert(name.to_owned()) {
                 let running = Running(self, name);
-                if self.running_jobs().await.iter().filter(|other| *other == name).count() <= 1 {
+                if self.busy_members(name).await <= 1 {
                     return running;
                 }
             }

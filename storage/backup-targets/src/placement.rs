@@ -1,14 +1,16 @@
 //! Decides which node runs a target's jobs, and which one has its directory.
 //!
 //! A directory target belongs to the node that last had its backup. That owner is only preferred: any node that has the
-//! backup at the same path can hold the target, so a shared or moved disk needs no setting.
+//! last snapshot at the same path can hold the target, so a shared or moved disk needs no setting.
 
 use crate::TARGET_FAILED;
 use crate::connector::Connector;
 use crate::relay::{seal_path, unseal_path};
 use crate::service::{Backups, PEER_TIMEOUT};
 use crate::state::Target;
-use std::collections::BTreeMap;
+use futures::future::{BoxFuture, FutureExt, Shared};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,10 +20,15 @@ use stead_module::{Failure, MemberError, Responses};
 use stead_runtime::blocking;
 
 const INTERVAL: Duration = Duration::from_secs(5);
+/// Leaves time to respond before the survey ends.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The unfinished listings of snapshots. A hung mount must block one thread, and not one for each survey.
+static LISTINGS: Mutex<BTreeMap<PathBuf, Shared<BoxFuture<'static, u64>>>> = Mutex::new(BTreeMap::new());
 
 stead_module::requests! {
     /// Returns the receiver's fit for a target in this directory.
-    BackupDirectoryFit { sealed_path: String, owner: Option<NodeId> } -> Fit;
+    BackupDirectoryFit { sealed_path: String, owner: Option<NodeId>, last_snapshot: u64 } -> Fit;
 }
 
 /// The reason why no member holds a directory.
@@ -39,6 +46,30 @@ enum Absence {
 
 fn with_directory(role: Role, directory: PathBuf, owner: Option<NodeId>) -> Role {
     role.needs(Need::Directory(directory)).prefer(owner)
+}
+
+/// The fit of a node whose directory is an outdated copy. A target of an earlier release has no owner yet, and the
+/// directory may then be one of several disks that are used in turn.
+fn outdated_fit(owner: Option<&NodeId>) -> Fit {
+    if owner.is_some() { Fit::Unable } else { Fit::LastResort }
+}
+
+/// The highest snapshot number in a backup directory, or 0 if it has none or cannot be read in time.
+async fn newest_snapshot(directory: &Path) -> u64 {
+    let start_listing = || {
+        let directory = directory.to_owned();
+        let list = move || {
+            let entries = std::fs::read_dir(directory.join("snapshots")).into_iter().flatten().flatten();
+            let newest = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u64>().ok()).max();
+
+            LISTINGS.lock().remove(&directory);
+            newest.unwrap_or(0)
+        };
+        blocking(list).boxed().shared()
+    };
+
+    let listing = LISTINGS.lock().entry(directory.to_owned()).or_insert_with(start_listing).clone();
+    tokio::time::timeout(LISTING_TIMEOUT, listing).await.unwrap_or(0)
 }
 
 /// Applies the placement rule. Among equals, `own` wins, because it needs no relay.
@@ -69,9 +100,9 @@ pub fn start(backups: &Arc<Backups>) {
     let host = &backups.host;
     crate::relay::serve(host);
 
-    host.handle(backups, |this, BackupDirectoryFit { sealed_path, owner }| async move {
+    host.handle(backups, |this, BackupDirectoryFit { sealed_path, owner, last_snapshot }| async move {
         let directory = unseal_path(&this.host, &sealed_path)?;
-        Ok(this.fit(directory, owner).await)
+        Ok(this.fit(&directory, owner.as_ref(), last_snapshot).await)
     });
 
     let backups = backups.clone();
@@ -95,6 +126,11 @@ impl Backups {
             return role;
         };
         if let Some(directory) = kit.backup_directory() {
+            if target.node.as_ref() != Some(&self.host.context().node) && self.outdated.lock().contains(name)
+            {
+                let reason = format!("it lacks the last snapshot in {}", directory.display());
+                role = role.limit(outdated_fit(target.node.as_ref()), reason);
+            }
             return with_directory(role, directory, target.node);
         }
 
@@ -118,7 +154,7 @@ impl Backups {
             return Ok(self.connector_through(None));
         };
 
-        match self.locate(&directory, target.node.as_ref()).await {
+        match self.locate(&directory, &target).await {
             Ok(holder) => Ok(self.connector_through(Some(holder))),
             // Opening it gives the precise error, or succeeds if the disk was only slow to wake.
             Err(Absence::Everywhere) => Ok(self.connector_through(None)),
@@ -139,7 +175,7 @@ impl Backups {
             return own;
         }
 
-        let mut fits = self.survey(directory, None).await;
+        let mut fits = self.survey(directory, None, 0).await;
         fits.retain(|(_, fit)| matches!(fit, Ok(fit) if *fit > Fit::Unable));
         match fits.as_slice() {
             [(only, _)] => only.clone(),
@@ -147,15 +183,28 @@ impl Backups {
         }
     }
 
-    async fn fit(&self, directory: PathBuf, owner: Option<NodeId>) -> Fit {
-        self.host.offer(&with_directory(Role::new("backup"), directory, owner)).await.fit
+    async fn fit(&self, directory: &Path, owner: Option<&NodeId>, last_snapshot: u64) -> Fit {
+        let role = with_directory(Role::new("backup"), directory.to_owned(), owner.cloned());
+        let fit = self.host.offer(&role).await.fit;
+
+        if fit > Fit::Unable && self.is_outdated(directory, owner, last_snapshot).await {
+            return outdated_fit(owner);
+        }
+        fit
+    }
+
+    /// Whether this node's directory is too old to take the target over. The owner is exempt, so it can rotate disks.
+    async fn is_outdated(&self, directory: &Path, owner: Option<&NodeId>, last_snapshot: u64) -> bool {
+        owner != Some(&self.host.context().node)
+            && last_snapshot > 0
+            && newest_snapshot(directory).await < last_snapshot
     }
 
     /// The fit of every member that stores data. Members offer only the roles of scheduled jobs, so this sends the
     /// directory itself.
-    async fn survey(&self, directory: &Path, owner: Option<&NodeId>) -> Responses<Fit> {
+    async fn survey(&self, directory: &Path, owner: Option<&NodeId>, last_snapshot: u64) -> Responses<Fit> {
         let sealed_path = seal_path(&self.host, directory);
-        let request = BackupDirectoryFit { sealed_path, owner: owner.cloned() };
+        let request = BackupDirectoryFit { sealed_path, owner: owner.cloned(), last_snapshot };
         let mut fits = self.host.request_members(&request, PEER_TIMEOUT).await;
 
         // Sleeping members were not asked.
@@ -167,12 +216,14 @@ impl Backups {
         fits
     }
 
-    async fn locate(&self, directory: &Path, owner: Option<&NodeId>) -> Result<NodeId, Absence> {
+    async fn locate(&self, directory: &Path, target: &Target) -> Result<NodeId, Absence> {
         let own = &self.host.context().node;
-        if owner == Some(own) && self.fit(directory.to_owned(), owner.cloned()).await == Fit::Preferred {
+        let owner = target.node.as_ref();
+
+        if owner == Some(own) && self.fit(directory, owner, target.last_snapshot).await == Fit::Preferred {
             return Ok(own.clone());
         }
-        decide(own, owner, &self.survey(directory, owner).await)
+        decide(own, owner, &self.survey(directory, owner, target.last_snapshot).await)
     }
 
     fn describe(&self, name: &str, root: &Path, absence: &Absence) -> Failure {
@@ -210,22 +261,35 @@ impl Backups {
         Failure::new(TARGET_FAILED.code, message).next(next)
     }
 
-    /// Updates the result of [`Self::waiting`], whose callers must not block.
+    /// Updates the findings for [`Self::waiting`] and [`Self::target_role`], whose callers must not block.
     async fn check_placement(&self) -> Result<(), Failure> {
         let mut waiting = BTreeMap::new();
+        let mut outdated = BTreeSet::new();
         for (name, _) in self.targets()? {
             // A witness cannot read kits. Elsewhere, the job reports a target that is unreadable.
             let Ok((target, kit)) = self.target_with_newest_kit(&name) else {
                 continue;
             };
 
-            if let Some((root, directory)) = kit.directory().zip(kit.backup_directory())
-                && let Some(absence) = self.blocker(&target, &directory).await
+            let Some((root, directory)) = kit.directory().zip(kit.backup_directory()) else {
+                continue;
+            };
+
+            // A node without the directory is not recorded, so that it qualifies as soon as it gets the disk.
+            if target.schedule.every_secs.is_some()
+                && self.is_outdated(&directory, target.node.as_ref(), target.last_snapshot).await
+                && self.fit(&directory, None, 0).await > Fit::Unable
             {
+                outdated.insert(name.clone());
+            }
+
+            if let Some(absence) = self.blocker(&target, &directory).await {
                 let failure = self.describe(&name, root, &absence);
                 waiting.insert(name, failure);
             }
         }
+
+        *self.outdated.lock() = outdated;
 
         let mut previous = self.waiting.lock();
         for (name, failure) in waiting.iter().filter(|(name, _)| !previous.contains_key(*name)) {
@@ -254,7 +318,7 @@ impl Backups {
             return None;
         }
 
-        let absence = self.locate(directory, target.node.as_ref()).await.err();
+        let absence = self.locate(directory, target).await.err();
         absence.filter(|absence| !matches!(absence, Absence::Unsupported(_)))
     }
 }

@@ -213,7 +213,7 @@ impl Jobs for Backups {
 
     async fn run_job(self: Arc<Self>, listed: &jobs::Job) -> Result<(), Failure> {
         // Returning instead would add the runner's backoff to the failover, if that job's node dies.
-        while self.running_jobs().await.contains(&listed.name) {
+        while self.busy_members(&listed.name).await > 0 {
             tokio::time::sleep(BUSY_POLL).await;
         }
 

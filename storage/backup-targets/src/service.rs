@@ -10,12 +10,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_auth::{Caller, Identity};
 use stead_cron::Calendar;
-use stead_event::{Timestamp, Via};
+use stead_event::{NodeId, Timestamp, Via};
 use stead_module::BackupSources;
 use stead_module::backup::BackupsSince;
 use stead_module::retention::RetentionHeld;
 use stead_module::state::{EventKind, Position, Reader, StateError, Table};
-use stead_module::{Failure, Host, codes, health};
+use stead_module::{Failure, Host, MemberError, Responses, codes, health};
 
 /// Targets, and friends.
 pub const MAX_ENTRIES: usize = 32;
@@ -35,6 +35,8 @@ pub struct Backups {
     pub disk_warnings: Mutex<BTreeMap<String, health::Check>>,
     /// The scheduled targets that no online node can run, each with the reason.
     pub waiting: Mutex<BTreeMap<String, Failure>>,
+    /// The scheduled targets of other nodes whose directory on this node lacks the last snapshot.
+    pub outdated: Mutex<BTreeSet<String>>,
     /// Targets that were last changed by this log position belong to the cluster that this one was restored from.
     pub restored_at: Position,
 }
@@ -69,6 +71,7 @@ impl Backups {
             running: Mutex::default(),
             disk_warnings: Mutex::default(),
             waiting: Mutex::default(),
+            outdated: Mutex::default(),
             restoring: Default::default(),
             browsed: Default::default(),
             restored_at: stead_module::stores::restored_at(host.data()),
@@ -329,5 +332,45 @@ impl Backups {
     pub async fn running_jobs(&self) -> Vec<String> {
         let responses = self.host.request_members(&BackupsRunning, PEER_TIMEOUT).await;
         responses.into_iter().flat_map(|(_, names)| names.unwrap_or_default()).collect()
+    }
+
+    /// The number of members that run a job on a target, or may still run its unfinished backup.
+    pub async fn busy_members(&self, name: &str) -> usize {
+        let responses = self.host.request_members(&BackupsRunning, PEER_TIMEOUT).await;
+
+        // Without an unfinished backup, a broken path between two members must not stop the target's jobs.
+        let mut online = Vec::new();
+        if self.target(name).is_ok_and(|(target, _)| target.unfinished_backups > 0) {
+            let members = self.host.cluster().nodes().await;
+            let runners = members.iter().filter(|member| member.up == Some(true) && !member.witness);
+            online.extend(runners.map(|member| member.node.clone()));
+        }
+        count_busy(name, &responses, &online)
+    }
+}
+
+/// A member of `online` that did not respond counts as busy, because a second job would fence its backup.
+fn count_busy(name: &str, responses: &Responses<BTreeSet<String>>, online: &[NodeId]) -> usize {
+    let busy = responses.iter().filter(|(node, response)| match response {
+        Ok(names) => names.contains(name),
+        Err(MemberError::Unreachable) => online.contains(node),
+        Err(_) => false,
+    });
+    busy.count()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stalled_member_is_busy_until_it_is_offline() {
+        let stalled = NodeId("a".repeat(64));
+        let idle = NodeId("b".repeat(64));
+        let responses =
+            vec![(stalled.clone(), Err(MemberError::Unreachable)), (idle.clone(), Ok(BTreeSet::new()))];
+
+        assert_eq!(count_busy("nas", &responses, &[stalled, idle.clone()]), 1);
+        assert_eq!(count_busy("nas", &responses, &[idle]), 0);
     }
 }
