@@ -50,7 +50,23 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
 
 fn print_stops(loss: &wire::NodeLoss) {
     for role in &loss.stops {
-        output::line(format!("{} stops without {} {} ({})", role.name, loss.kind, loss.name, role.reason));
+        output::line(describe_stop(loss, role));
+    }
+}
+
+fn describe_stop(loss: &wire::NodeLoss, role: &wire::StoppedRole) -> String {
+    format!("{} stops without {} {} ({})", role.name, loss.kind, loss.name, role.reason)
+}
+
+/// Warns about the services that no other member can take over from the member with this id.
+pub(super) fn warn_of_stops(cluster: &wire::Cluster, id: &str) {
+    // Nodes are listed before the failure domains, which may also consist of one node.
+    let Some(loss) = cluster.losses.iter().find(|loss| loss.ids == [id]) else {
+        return;
+    };
+
+    for role in &loss.stops {
+        output::notice(format_args!("warning: {}", describe_stop(loss, role)));
     }
 }
 

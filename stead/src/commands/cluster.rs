@@ -381,7 +381,7 @@ fn check_dead<'a>(cluster: &'a wire::Cluster, name: &str) -> Result<&'a wire::Cl
 }
 
 /// The only member with this name or id prefix.
-fn named<'a>(cluster: &'a wire::Cluster, name: &str) -> Result<&'a wire::ClusterNode, String> {
+pub(super) fn named<'a>(cluster: &'a wire::Cluster, name: &str) -> Result<&'a wire::ClusterNode, String> {
     select(&cluster.nodes, name, |node| (&node.id, &node.name))
 }
 

@@ -77,6 +77,12 @@ fn named_node<'a>(global: &'a Global, arguments: &'a ArgMatches) -> Proposed<'a>
         let client = find(global, Needs::Node).await?;
         let node = argument(arguments, "node");
 
+        // The removal itself reports an unknown name.
+        let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
+        if let Ok(member) = super::cluster::named(&cluster, &node) {
+            super::can_lose::warn_of_stops(&cluster, &member.id);
+        }
+
         verify::before_assessment(global, &client, &node).await;
         Ok(Some(Proposal::RemoveNode { node }))
     })
@@ -86,12 +92,13 @@ fn own_node<'a>(global: &'a Global, _: &'a ArgMatches) -> Proposed<'a> {
     Box::pin(async move {
         let client = find(global, Needs::Node).await?;
         let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
-        let Some(own) = cluster.nodes.into_iter().find(|node| node.this) else {
+        let Some(own) = cluster.nodes.iter().find(|node| node.this) else {
             return Ok(None);
         };
 
+        super::can_lose::warn_of_stops(&cluster, &own.id);
         verify::before_assessment(global, &client, &own.id).await;
-        Ok(Some(Proposal::RemoveNode { node: own.id }))
+        Ok(Some(Proposal::RemoveNode { node: own.id.clone() }))
     })
 }
 

@@ -112,6 +112,49 @@ def test_a_disk_belongs_to_its_node_and_can_move(cluster, machines, nodes):
     assert target(cellar)["node"] == "shed"
 
 
+def test_an_outdated_copy_does_not_take_over(machines, nodes):
+    attic, cellar, shed = nodes
+    attic.run("backup", "target", "add", "nas", "dir", "--path", machines.path, *MANUAL)
+    attic.run("backup", "create")
+    shutil.copytree(machines.disk(attic), machines.disk(cellar))
+    attic.run("backup", "create")
+
+    machines.disk(attic).rename(machines.root(attic) / "unplugged")
+    for node in (attic, cellar):
+        assert "is its disk mounted?" in refused(node, "backup", "create")
+    assert target(cellar)["node"] == "attic"
+
+    # The owner may use an older disk.
+    shutil.copytree(machines.disk(cellar), machines.disk(attic))
+    shed.run("backup", "create")
+    assert snapshots(shed) == [1, 3]
+
+    # The disk with the last snapshot may move.
+    machines.disk(attic).rename(machines.disk(shed))
+    cellar.run("backup", "create")
+    assert target(cellar)["node"] == "shed"
+
+    # The operator may choose the copy.
+    machines.disk(cellar).rename(machines.root(cellar) / "copy")
+    cellar.run("backup", "target", "set", "nas", "--at", machines.mnt / "copy")
+    assert target(cellar)["node"] == "cellar"
+
+
+def test_retiring_the_node_with_the_disk_names_the_target(machines, nodes):
+    attic, cellar, shed = nodes
+    schedule(attic, machines.path)
+    warning = "backup nas stops without node attic"
+
+    # An outdated copy is no substitute.
+    [backup] = [path for path in machines.disk(attic).iterdir() if path.is_dir()]
+    (machines.disk(cellar) / backup.name / "snapshots").mkdir(parents=True)
+    time.sleep(6)
+
+    assert "stops without" not in shed.run("node", "remove", "cellar", "--dry-run").stderr
+    assert warning in shed.run("node", "remove", "attic", "--dry-run").stderr
+    assert warning in shed.run("node", "drain", "attic", "--no-wait").stderr
+
+
 def test_a_shared_directory_outlives_its_owner(nodes, tmp_path):
     attic, cellar, _ = nodes
     (tmp_path / "nfs").mkdir()

@@ -4,7 +4,7 @@ use super::{copies_of, named, verify};
 use crate::args::Global;
 use crate::client::{Client, Needs, Url, find};
 use crate::codes;
-use crate::commands::can_lose::print_risk;
+use crate::commands::can_lose::{print_risk, warn_of_stops};
 use crate::commands::{progress, workload_risks};
 use crate::failure::{self, Failure};
 use crate::output;
@@ -38,6 +38,9 @@ pub(super) async fn run(
     }
     let url = Url::new("/api/v1/cluster/nodes").segment(id).segment("drain");
     client.put(url, &request).await?;
+    if !undo {
+        warn_of_stops(&cluster, id);
+    }
 
     let mut verified = None;
     if !undo && wait {
