@@ -6,6 +6,7 @@ use crate::receivers::Receiver;
 use crate::service::Alerts;
 use std::fs::File;
 use std::io::{BufRead, BufReader};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -21,7 +22,27 @@ stead_module::requests! {
     AlertsRelay { receiver: String, message: Message } -> Option<String>;
 }
 
-/// Whether a program on this machine listens on a TCP port. A test connection would appear in that program's log.
+/// Parses an address in `/proc/net/tcp` or `tcp6`, which consists of 32-bit words in the machine's byte order.
+fn parse_address(hex: &str) -> Option<IpAddr> {
+    let mut octets = Vec::new();
+    for start in (0..hex.len()).step_by(8) {
+        let word = u32::from_str_radix(hex.get(start..start + 8)?, 16).ok()?;
+        octets.extend(word.to_ne_bytes());
+    }
+
+    match <[u8; 4]>::try_from(octets.as_slice()) {
+        Ok(octets) => Some(IpAddr::from(octets)),
+        Err(_) => <[u8; 16]>::try_from(octets.as_slice()).ok().map(IpAddr::from),
+    }
+}
+
+/// Whether a socket that is bound to this address of the kernel's table accepts connections to loopback.
+fn accepts_loopback(hex: &str) -> bool {
+    let address = parse_address(hex).map(|address| address.to_canonical());
+    address.is_some_and(|address| address.is_loopback() || address.is_unspecified())
+}
+
+/// Whether a program on this machine listens on a loopback port. A test connection would appear in that program's log.
 fn has_listener(port: u16) -> bool {
     let suffix = format!(":{port:04X}");
     // A kernel without IPv6 lacks the second table.
@@ -30,7 +51,11 @@ fn has_listener(port: u16) -> bool {
     for table in tables {
         for row in BufReader::new(table).lines().map_while(Result::ok).skip(1) {
             match Vec::from_iter(row.split_whitespace())[..] {
-                [_, address, _, LISTEN, ..] if address.ends_with(&suffix) => return true,
+                [_, address, _, LISTEN, ..]
+                    if address.strip_suffix(suffix.as_str()).is_some_and(accepts_loopback) =>
+                {
+                    return true;
+                }
                 [_, _, _, LISTEN, ..] => {}
                 // The listening sockets come first.
                 _ => break,
@@ -97,5 +122,25 @@ impl Alerts {
         let destination = receiver.ok_or("the receiver is not known there yet")?.destination(&self.host)?;
 
         Ok(destination.send(&request.message, self.host.tasks()).await.err())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_listener_on_another_address_does_not_serve_loopback() {
+        let accepts = |text: &str| {
+            let octets = match text.parse::<IpAddr>().unwrap() {
+                IpAddr::V4(address) => address.octets().to_vec(),
+                IpAddr::V6(address) => address.octets().to_vec(),
+            };
+            let words = octets.chunks(4).map(|word| u32::from_ne_bytes(word.try_into().unwrap()));
+            accepts_loopback(&Vec::from_iter(words.map(|word| format!("{word:08X}"))).concat())
+        };
+
+        assert_eq!(["127.0.0.1", "0.0.0.0", "::1", "::", "::ffff:127.0.0.1"].map(accepts), [true; 5]);
+        assert_eq!(["10.0.0.2", "10.0.0.127", "fd00::1", "::ffff:10.0.0.2"].map(accepts), [false; 4]);
     }
 }

@@ -120,18 +120,29 @@ impl Round {
         passes.then_some(Change::Passed).or(known.then_some(Change::Absent))
     }
 
+    fn resolve(&self, active: &Entry) -> Entry {
+        let mut resolved = active.clone();
+        resolved.alert.status = Status::Resolved;
+        resolved.newest_receiver = self.newest_receiver;
+        resolved.delivered.clear();
+        resolved
+    }
+
     /// The next state of a check's entry, if it differs from the active one.
     fn change(&self, name: &str, active: Option<&Entry>) -> Option<(Change, Entry)> {
         let Some(mut next) = self.problem(name) else {
-            let mut resolved = active?.clone();
-            resolved.alert.status = Status::Resolved;
-            resolved.newest_receiver = self.newest_receiver;
-            resolved.delivered.clear();
+            let resolved = self.resolve(active?);
             return Some((self.recovery(&resolved)?, resolved));
         };
         let Some(active) = active else {
             return Some((Change::Worse, next));
         };
+
+        let has_outages = name == NODES && !active.affected.is_empty() && !next.affected.is_empty();
+        if has_outages && next.affected.is_disjoint(&active.affected) {
+            return Some((Change::Superseded, self.resolve(active)));
+        }
+
         next.alert.since = active.alert.since;
         let moved = active.follows_leader && next.follows_leader;
         let spread = !moved && !next.affected.is_subset(&active.affected);
@@ -158,6 +169,8 @@ enum Change {
     Better,
     Passed,
     Absent,
+    /// The alert's nodes are back, and others are offline. It resolves at once, so that they get their own alert.
+    Superseded,
 }
 
 /// Applies a change to the ledger once it has lasted long enough.
@@ -193,6 +206,7 @@ impl Tracker {
                 Change::Worse => Duration::from_secs(settings.delay_seconds),
                 Change::Better | Change::Passed => recovery,
                 Change::Absent => recovery * ABSENT_FACTOR,
+                Change::Superseded => Duration::ZERO,
             };
             let since = waiting.get(&name).filter(|(waiting, _)| *waiting == change);
             let since = since.map_or(round.elapsed, |(_, since)| *since);

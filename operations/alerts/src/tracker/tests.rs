@@ -121,6 +121,14 @@ fn the_delay_of_an_offline_node_counts_from_its_last_response() {
 }
 
 #[test]
+fn separate_outages_get_separate_alerts() {
+    let mut cluster = Cluster::default();
+    assert_eq!(cluster.run("nodes", "wxw", 20), ["Warning 1"]);
+    assert_eq!(cluster.run("nodes", "ooo", 50), NONE);
+    assert_eq!(cluster.run("nodes", "wwx", 20), ["Resolved", "Warning 2"]);
+}
+
+#[test]
 fn flapping_is_damped() {
     let mut cluster = Cluster::default();
     let cycle = |_| cluster.run("clock", "w", 30).len() + cluster.run("clock", "o", 150).len();
