@@ -167,12 +167,14 @@ impl Startup {
         let (settings, joining) = (&self.live.initial().mesh, &self.builder.joining);
         let membership = members::read(self.data())?;
         let overridden = self.builder.addresses.mesh();
+        let everywhere = self.live.initial().cluster.listen_address;
+        let usual = everywhere.map_or(settings.listen, |ip| (ip, settings.listen.port()).into());
         let listen = match (overridden, &membership, joining) {
             (Some(address), ..) => address,
             _ if self.live.is_set("mesh.listen") => settings.listen,
-            (_, Some(membership), _) => membership.listen(settings.listen),
-            (_, None, Some(joining)) => reach::listen(settings.listen, &joining.target).await,
-            (_, None, None) => settings.listen,
+            (_, Some(membership), _) => membership.listen(usual),
+            (_, None, Some(joining)) => reach::listen(usual, &joining.target).await,
+            (_, None, None) => usual,
         };
         let relay = self.builder.relay.clone().or_else(|| settings.relay.clone());
         let mut mesh = Mesh { listen, relay, membership, endpoint: None, hint: None };

@@ -175,6 +175,26 @@ def test_nodes_that_join_listen_on_all_networks_like_the_first(hosts):
     socket.create_connection((f"{NET}.{second.host.number}", 7302), 5).close()
     assert [node.json("config", "show")["waiting"] for node in hosts.nodes] == [[], []]
 
+    # Without the flag, the first node's mesh follows the shared address, as its services do.
+    first.stop()
+    first.start()
+    [mesh] = [setting for setting in first.json("config", "show")["settings"] if setting["name"] == "mesh.listen"]
+    assert mesh["value"] == "0.0.0.0:7305"
+    hosts.settle()
+
+
+def test_an_approval_with_a_wrong_code_shares_no_options(cluster):
+    first = cluster.found("--enable", "webdav")
+    second = cluster.new().start("--join", first.ticket(), wait=False)
+    cluster.nodes.append(second)
+    code = second.wait_code()
+
+    assert first.run("approve", "WRONG1", check=False).returncode == 1
+    assert first.json("config", "show")["revision"] == 0
+
+    first.run("approve", f"{code[:3]}-{code[3:]}".lower())
+    assert optional_modules(second.wait_ready()) == {"webdav"}
+
 
 def converse(node, *exchanges):
     """Answers each prompt of `stead setup` on a pseudo-terminal. Returns the exit code and the final output."""

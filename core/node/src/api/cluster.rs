@@ -111,7 +111,7 @@ impl NodeState {
     pub(crate) async fn approve(&self, code: &str) -> Result<String, ApiError> {
         let running = self.running()?;
         self.registry.require_promoted("add nodes")?;
-        self.share_founder_options().await?;
+        self.share_founder_options(code).await?;
         let node = running.raft.approve(code).await.map_err(members::api_error)?;
         self.remember_mesh(running)?;
         Ok(node.to_string())

@@ -71,13 +71,19 @@ impl FounderOptions {
 
 impl NodeState {
     /// Call it before an approval, because the new member starts with the settings that the approval sends it.
-    pub(crate) async fn share_founder_options(&self) -> Result<(), ApiError> {
+    pub(crate) async fn share_founder_options(&self, code: &str) -> Result<(), ApiError> {
         let Some(options) = self.registry.service::<FounderOptions>() else {
             return Ok(());
         };
         let raft = &self.running()?.raft;
         let is_founder = members::read(&self.data)?.is_none_or(|own| own.number == FOUNDER);
-        if !is_founder || !raft.peer_ids().is_empty() || raft.pending_joins().await.is_empty() {
+        if !is_founder || !raft.peer_ids().is_empty() {
+            return Ok(());
+        }
+
+        // An approval with a wrong code must change nothing. Like the approval, this ignores case and separators.
+        let code: String = code.chars().filter(char::is_ascii_alphanumeric).collect();
+        if !raft.pending_joins().await.iter().any(|pending| pending.code.eq_ignore_ascii_case(&code)) {
             return Ok(());
         }
 
