@@ -1,5 +1,7 @@
 //! The node's membership file, joining, and the cluster status in the API.
 
+mod reachable_votes;
+
 use super::join_target::{JoinTarget, unspecified_like};
 use crate::config::{Live, Revision};
 use crate::directory::{self, Directory, RootCredential, write_private};
@@ -9,6 +11,7 @@ use crate::state::NodeState;
 use crate::{inventory, machine};
 use ed25519_dalek::SigningKey;
 use http::StatusCode;
+use reachable_votes::ReachableVotes;
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -268,12 +271,14 @@ pub(super) fn find<'a>(nodes: &'a [NodeStatus], name: &str) -> Result<&'a NodeSt
 /// The cluster as the API tells it.
 pub(super) async fn cluster(raft: &Arc<RaftLog>, state: &NodeState) -> wire::Cluster {
     let own = &state.read.node;
-    let (mut nodes, waiting, copies, is_current, roles) = tokio::join!(
+    let (mut nodes, waiting, copies, is_current, roles, disconnected) = tokio::join!(
         raft.nodes(),
         raft.pending_joins(),
         raft.repair_progress(),
         journals::catch_up(state),
         Roles::survey(state),
+        // Only connected peers are asked, and they answer from memory.
+        raft.disconnected_pairs(),
     );
     // A member that has just failed is marked offline while the requests above time out.
     if nodes.iter().any(|node| node.up == Some(true) && node.node != *own && !copies.contains_key(&node.node))
@@ -283,6 +288,23 @@ pub(super) async fn cluster(raft: &Arc<RaftLog>, state: &NodeState) -> wire::Clu
     let mut survival = raft.survival(&nodes, &copies).await;
     let mut survivable = raft.survivable_once_verified(&nodes).await;
     let (mut can_lose, mut because) = can_lose(&nodes, &survival);
+
+    // The leader may reach voters that could not elect its successor, because they do not reach each other.
+    if let Some((one, other)) = disconnected.first() {
+        let votes = ReachableVotes::new(&nodes, &survival, &disconnected);
+        survival.losses.iter_mut().for_each(|loss| votes.limit(loss));
+
+        let spare = votes.spare();
+        if spare < can_lose {
+            can_lose = spare;
+            because = format!(
+                "{} and {} cannot connect to each other",
+                raft.display_name(one),
+                raft.display_name(other)
+            );
+        }
+    }
+
     // Without a quorum, no journal can be created, so the local list is the best there is.
     let journals = InUse::read(state, &nodes).filter(|_| is_current || survival.spare_votes.is_none());
     for loss in &mut survival.losses {

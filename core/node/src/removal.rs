@@ -58,6 +58,29 @@ pub(super) async fn remove(
     Err(api_error(ClusterError::Refused("another membership change is in progress; try again".into())))
 }
 
+/// Removes a new member that has made no progress since the Raft term `term`. Returns whether it was removed.
+pub(super) async fn undo_join(state: &NodeState, node: &NodeId, term: u64) -> Result<bool, ApiError> {
+    let raft = &state.running()?.raft;
+    // A new leader does not know what the member has received from the previous one.
+    let is_unused =
+        |member: &NodeStatus| !member.voter && member.up == Some(false) && raft.status().term == term;
+
+    let nodes = raft.nodes().await;
+    let member = find(&nodes, &node.0).map_err(api_error)?;
+    if !is_unused(member) {
+        return Ok(false);
+    }
+
+    let judged = check(state, None, member).await?;
+
+    // The member may have started during the check.
+    let nodes = raft.nodes().await;
+    if !find(&nodes, &node.0).is_ok_and(is_unused) {
+        return Ok(false);
+    }
+    raft.remove(node, Some(judged)).await.map_err(api_error)
+}
+
 /// Starts a drain. An offline member cannot hand over the data that only it has, so that needs `force`.
 pub(super) async fn drain(
     state: &NodeState,

@@ -7,6 +7,7 @@ import json
 import os
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from home_network import connect, run
@@ -163,6 +164,45 @@ def test_two_members_behind_nat_are_told_to_use_a_relay(hosts):
     wait_for(lambda: not connection_warnings(first))
 
 
+def test_a_missing_connection_between_voters_lowers_the_fault_tolerance(hosts):
+    leader = hosts.found("--name", "attic")
+    followers = [hosts.add("--name", name) for name in ("cellar", "shed")]
+    leader.wait_can_lose(1)
+
+    for node in followers:
+        node.host.isolate()
+    wait_for(lambda: connection_warnings(leader))
+
+    for node in hosts.nodes:
+        report = node.query("node", "list")
+        available = {loss["name"]: loss["service_goes_on"] for loss in report["losses"] if loss["kind"] == "node"}
+        assert report["can_lose"] == 0 and not available["attic"], report
+    assert "cannot connect to each other" in leader.query("node", "list")["because"]
+
+    for node in followers:
+        node.host.isolate(False)
+    leader.wait_can_lose(1)
+
+
+def test_a_join_is_not_undone_after_a_change_of_leader(three):
+    leader = three.leader()
+    follower = next(node for node in three.nodes if node is not leader)
+    dead = three.new().start("--join", follower.ticket(), "--name", "dead", wait=False)
+    code = dead.wait_code()
+    dead.kill()
+
+    with ThreadPoolExecutor() as pool:
+        approval = pool.submit(follower.run, "approve", code, check=False, limit=120)
+        wait_for(lambda: "dead" in members(follower))
+        # The approval must have started to follow the member.
+        time.sleep(3)
+        leader.stop()
+        refused = approval.result()
+
+    assert refused.returncode == 1 and "It resumes the join" in refused.stderr, refused
+    assert "dead" in members(follower)
+
+
 def test_a_node_that_cannot_reach_the_leader_replaces_nobody(hosts):
     leader = hosts.found("--name", "attic")
     follower = hosts.add("--name", "cellar")
@@ -178,13 +218,17 @@ def test_a_node_that_cannot_reach_the_leader_replaces_nobody(hosts):
     refused = follower.run("approve", code, "--instead-of", "failed", check=False, limit=120)
 
     assert refused.returncode == 1 and "joined" not in refused.stdout, refused
-    for text in ("it and the leader attic cannot connect", "failed was not removed", "mesh.relay", "join was undone"):
+    for text in ("it and the leader attic cannot connect", "failed was not removed", "mesh.relay", "stead node remove"):
         assert text in refused.stderr, refused.stderr
+
+    # The follower reaches the node, which may therefore hold replicas, so the join is not undone.
+    assert sorted(members(leader)) == ["attic", "cellar", "failed", "far"]
+    assert far.process.wait(timeout=90) == 1
+    assert "these members are unreachable" in far.log(), far.log()
+
+    follower.run("node", "remove", "far")
     cluster = leader.query("node", "list")
     assert sorted(members(leader)) == ["attic", "cellar", "failed"] and len(cluster["voters"]) == 3
-
-    assert far.process.wait(timeout=90) == 1
-    assert "these members are unreachable" in far.log() and "no longer list this node" in far.log(), far.log()
 
 
 @pytest.mark.full

@@ -1,8 +1,8 @@
 //! Waits for a new member to catch up, and undoes a join that never starts.
 
 use crate::state::NodeState;
-use crate::{members, overview};
-use stead_cluster::{CONNECT_STEP, ClusterError, RaftLog};
+use crate::{members, overview, removal};
+use stead_cluster::{CONNECT_STEP, ClusterError};
 use stead_event::NodeId;
 use stead_module::api::{ApiError, Progress, wire};
 use stead_module::codes;
@@ -15,13 +15,14 @@ pub(super) async fn wait(
     progress: Progress,
 ) -> Result<wire::CaughtUp, ApiError> {
     let raft = &state.running()?.raft;
+    let term = raft.status().term;
     let on_progress = |done, total| progress(wire::Progress { done, total });
     let result = raft.wait_for_member(node, &on_progress).await;
     let name = raft.display_name(node);
 
     if let Err(stalled) = result {
         // The cluster would otherwise assign replicas to a member that never stores them.
-        let is_undone = request.undo_join && stalled.has_nothing && undo(raft, node).await;
+        let is_undone = request.undo_join && stalled.has_nothing && undo(state, node, term).await;
         let is_member = raft.peer_ids().iter().any(|(peer, _)| peer == node);
 
         let remedy = stalled.next;
@@ -47,10 +48,10 @@ pub(super) async fn wait(
     Ok(wire::CaughtUp { node: node.to_string(), warnings: warnings.collect() })
 }
 
-/// Removes a member that stores nothing, and so needs no guard. Returns whether it was removed.
-async fn undo(raft: &RaftLog, node: &NodeId) -> bool {
-    raft.remove(node, None).await.unwrap_or_else(|error| {
-        tracing::warn!(%node, %error, "cannot undo a failed join");
+/// Returns whether the member was removed.
+async fn undo(state: &NodeState, node: &NodeId, term: u64) -> bool {
+    removal::undo_join(state, node, term).await.unwrap_or_else(|error| {
+        tracing::warn!(%node, ?error, "cannot undo a failed join");
         false
     })
 }
