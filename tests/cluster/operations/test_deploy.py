@@ -169,6 +169,12 @@ def test_a_node_gets_only_the_privileges_that_the_cluster_needs(machines):
     for port in (443, 7307):
         wait_for(lambda port=port: is_open(second.address, port), 20, f"port {port} is closed")
 
+    # The node controls its root key, so a missing key must not schedule another update as root.
+    second.shell("mv /var/lib/stead/root.json /root/")
+    assert "as root" not in second.shell(f"stead service install --no-start --join {first.address} 2>&1")
+    assert second.execute("test", "-e", JOIN_UNIT, check=False).returncode
+    second.shell("mv /root/root.json /var/lib/stead/")
+
     enable("functions", "the permission to compile code")
     assert user(second) == "stead" and second.shell("systemctl show -P MemoryDenyWriteExecute stead").strip() == "no"
 

@@ -118,9 +118,14 @@ async fn install(
     let directories: Vec<&Path> = args.writable.iter().map(AsRef::as_ref).chain([data]).collect();
     let previous = Previous::read()?;
     let creates_cluster = args.up.join.is_none() && !crate::directory::is_stead(data)?;
+    let was_scheduled = update::is_scheduled();
+    // A node that has run controls its directory, and could delete the root key to obtain another update as root.
+    let may_schedule = was_scheduled || !previous.has_used(data);
     // A member has the cluster's root key. No module with requirements runs on a witness.
-    let will_join =
-        args.up.join.is_some() && !args.up.witness && crate::directory::read_root(data)?.is_none();
+    let will_join = may_schedule
+        && args.up.join.is_some()
+        && !args.up.witness
+        && crate::directory::read_root(data)?.is_none();
     if !args.no_start && args.up.join.is_none() && args.up.from_disk.is_none() {
         record::check(data)?;
     }
@@ -160,7 +165,6 @@ async fn install(
             false => start(global).await,
         }
     };
-    let was_scheduled = update::is_scheduled();
     let undo = || {
         if !was_scheduled {
             update::cancel()?;
@@ -272,6 +276,12 @@ impl Previous {
             active: execute("systemctl", &["show", "--value", "--property=MainPID", UNIT])
                 .is_ok_and(|pid| pid.trim().parse().is_ok_and(|pid: u32| pid != 0)),
         })
+    }
+
+    /// Whether the service was set up for this directory. The package's unit counts only once it is in use.
+    fn has_used(&self, data: &Path) -> bool {
+        let is_set_up = self.unit.is_some() || self.enabled || self.active;
+        is_set_up && self.data.as_deref() == Some(data)
     }
 
     fn restore(&self, failure: Failure, while_stopped: impl FnOnce() -> Result<(), Failure>) -> Failure {
