@@ -34,6 +34,8 @@ pub struct CopyDetails {
     pub turn_secs: u64,
     /// Whether the node's last sync from the upstream failed, or it lacks the password.
     pub has_failed: bool,
+    /// Whether the node's last sync found an update at the upstream, and then ran out of space.
+    pub lacks_space_for_update: bool,
     /// The assignment's serial when the upstream was last checked, by this node or for it.
     pub checked_serial: Option<u64>,
 }

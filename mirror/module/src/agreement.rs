@@ -3,23 +3,26 @@
 //! Metalinks, redirects and mirror lists all order the edges by this rule. Any one edge may lie about the hash and
 //! the date, so its entry affects the clients of other edges only as part of a [quorum](View::quorum).
 
+use crate::indexes::is_index;
 use crate::metalink::Version;
 use crate::rotation::View;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use stead_mirror_fleet::route::Choice;
-use stead_mirror_sync::NO_SPACE;
 
 /// The file's entry in the manifest of each node. A node is absent if its manifest could not be read.
 pub type Entries<'a> = BTreeMap<&'a str, Option<Version>>;
 
-/// Orders copies of a file. The date of the tree comes first, so that all indexes of a repository sort alike.
+/// The content date of a tree and the modification time of one of its files. An update may move both back.
+type Times = (Option<i64>, u64);
+
+/// Orders copies of a file. The records decide, and the times place only the copies that have none.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Date {
-    content_time: Option<i64>,
-    modified: u64,
-    /// Breaks ties within a second. Records are listed newest first, and a copy without one is taken as newer.
-    record: Reverse<Option<usize>>,
+    /// The position of the copy's record, or else of the newest record that the copy follows. The newest is 0.
+    record: Reverse<usize>,
+    is_unrecorded: bool,
+    times: Times,
 }
 
 /// The state of one node's copy of the file, from best to worst.
@@ -45,18 +48,24 @@ pub struct Agreement<'a> {
 
 impl<'a> Agreement<'a> {
     /// `choices` are the nodes that may serve the request. Other nodes in `entries` only vote.
-    pub fn new(view: &View, project: &str, entries: &Entries<'a>, choices: &[Choice<'_>]) -> Self {
+    pub fn new(
+        view: &View,
+        project: &str,
+        path: &str,
+        entries: &Entries<'a>,
+        choices: &[Choice<'_>],
+    ) -> Self {
+        let recorded = recorded_times(view, project, entries);
         let mut this = Self::default();
         let mut holders = BTreeMap::<_, Vec<_>>::new();
         for (&node, entry) in entries {
-            let copy = entry.as_ref().map(|file| (date(view, project, node, file), file));
+            let copy = entry.as_ref().map(|file| (date(view, project, node, file, &recorded), file));
             if let Some((date, file)) = copy {
                 holders.entry(file.content()).or_default().push((date, node, file));
             }
             this.copies.insert(node, copy.map(|(date, file)| (date, file.clone())));
         }
 
-        let has_rival = holders.len() > 1;
         for mut holders in holders.into_values() {
             holders.sort_by_key(|(date, ..)| Reverse(*date));
             let nodes: Vec<_> = holders.iter().map(|(_, node, _)| *node).collect();
@@ -65,7 +74,7 @@ impl<'a> Agreement<'a> {
             let ends: Vec<_> = (1..=nodes.len()).collect();
             let witness = ends.partition_point(|end| !is_confirmed(view, project, &nodes[..*end]));
             let is_accepted =
-                witness < nodes.len() || is_undisputed(view, project, entries, choices, &nodes, has_rival);
+                witness < nodes.len() || is_undisputed(view, project, path, entries, choices, &nodes);
             if is_accepted {
                 let (date, _, file) = holders[witness.min(nodes.len() - 1)];
                 this.accepted.push((date, file.clone()));
@@ -129,25 +138,50 @@ impl<'a> Agreement<'a> {
     }
 }
 
-fn date(view: &View, project: &str, node: &str, file: &Version) -> Date {
+/// The position of the node's record, if it has one, and the times of its copy.
+fn locate(view: &View, project: &str, node: &str, file: &Version) -> (Option<usize>, Times) {
     let record = view.record(node, project);
     let manifest = record.map(|record| &record.manifest).or(view.manifest(node, project));
     let position = view.snapshot.records(project).iter().position(|other| Some(other) == record);
-    Date {
-        content_time: manifest.and_then(|manifest| manifest.content_time),
-        modified: file.modified,
-        record: Reverse(position),
+    (position, (manifest.and_then(|manifest| manifest.content_time), file.modified))
+}
+
+/// The file's times in the records that the nodes hold, by the position of the record.
+fn recorded_times(view: &View, project: &str, entries: &Entries) -> BTreeMap<usize, Times> {
+    let mut recorded = BTreeMap::new();
+    for (node, entry) in entries {
+        if let Some(file) = entry
+            && let (Some(position), times) = locate(view, project, node, file)
+        {
+            // A partial copy may state any time, so it counts only if no node has the whole.
+            if has_recorded_manifest(view, project, node) {
+                recorded.insert(position, times);
+            } else {
+                recorded.entry(position).or_insert(times);
+            }
+        }
     }
+    recorded
+}
+
+fn date(view: &View, project: &str, node: &str, file: &Version, recorded: &BTreeMap<usize, Times>) -> Date {
+    let (position, times) = locate(view, project, node, file);
+
+    // Comparing pairs by record or by time would allow cycles, so every copy gets a place among the records.
+    let followed = recorded.iter().find(|(_, other)| **other <= times).map(|(position, _)| *position);
+    let record = Reverse(position.or(followed).unwrap_or(usize::MAX));
+    Date { record, is_unrecorded: position.is_none(), times }
+}
+
+/// The record of a partial copy is that of the whole, and does not cover the pages that the copy serves.
+fn has_recorded_manifest(view: &View, project: &str, node: &str) -> bool {
+    let manifests = view.record(node, project).zip(view.manifest(node, project));
+    manifests.is_some_and(|(record, own)| record.manifest.hash == own.hash)
 }
 
 /// Whether the nodes form a quorum, or one of them has a recorded manifest.
 fn is_confirmed(view: &View, project: &str, nodes: &[&str]) -> bool {
-    // The record of a partial copy is that of the whole, and does not cover the pages that the copy serves.
-    let is_recorded = |node: &&str| {
-        let manifests = view.record(node, project).zip(view.manifest(node, project));
-        manifests.is_some_and(|(record, own)| record.manifest.hash == own.hash)
-    };
-    nodes.iter().any(is_recorded) || view.quorum(nodes).is_some()
+    nodes.iter().any(|node| has_recorded_manifest(view, project, node)) || view.quorum(nodes).is_some()
 }
 
 /// Whether the holders of an unconfirmed version are the only sources of an up-to-date file.
@@ -156,25 +190,29 @@ fn is_confirmed(view: &View, project: &str, nodes: &[&str]) -> bool {
 fn is_undisputed(
     view: &View,
     project: &str,
+    path: &str,
     entries: &Entries,
     choices: &[Choice<'_>],
     holders: &[&str],
-    has_rival: bool,
 ) -> bool {
-    let mut nodes = choices.iter().map(|choice| choice.name);
-    if !has_rival {
-        return nodes.all(|node| entries.contains_key(node));
+    let listing = entries.iter().filter(|(_, entry)| entry.is_some()).map(|(node, _)| *node);
+    let rivals: Vec<_> = listing.filter(|node| !holders.contains(node)).collect();
+    if rivals.is_empty() {
+        return choices.iter().all(|choice| entries.contains_key(choice.name));
     }
 
-    // An edge without space for an update knows that it is behind. Other failures prove nothing: an outage of the
-    // upstream makes all honest edges fail, and would leave the decision to the one that claims a success.
-    let is_out_of_space = |node: &str| {
-        let error = view.project(node, project).and_then(|copy| copy.error.as_ref());
-        let has_failed = view.details(node, project).is_some_and(|details| details.has_failed);
-        has_failed && error.is_some_and(|error| error.code == NO_SPACE.code.0)
-    };
-    let syncing: Vec<_> = nodes.filter(|node| !is_out_of_space(node)).collect();
-    !syncing.is_empty() && syncing.iter().all(|node| holders.contains(node))
+    let others: Vec<_> =
+        choices.iter().map(|choice| choice.name).filter(|node| !holders.contains(node)).collect();
+    if others.is_empty() {
+        return !choices.is_empty();
+    }
+
+    // An edge without space for an update knows that it is behind, but not in which files. It therefore yields only
+    // for an index, which leads to signed content. Other failures prove nothing: an outage of the upstream makes all
+    // honest edges fail, and would leave the decision to the one that claims a success.
+    let is_behind = |node: &&str| view.details(node, project).is_some_and(|copy| copy.lacks_space_for_update);
+    let overrides_trusted = rivals.iter().chain(&others).any(|node| view.snapshot.options.is_trusted(node));
+    is_index(path) && !overrides_trusted && others.len() < choices.len() && others.iter().all(is_behind)
 }
 
 #[cfg(test)]
@@ -185,9 +223,13 @@ mod tests {
     use std::sync::Arc;
     use stead_mirror_fleet::route::Reason;
 
+    fn decide(view: &View, copies: &[(&'static str, &str, u64)]) -> (String, String) {
+        decide_path(view, "repodata/repomd.xml", copies)
+    }
+
     /// Each copy is a node, the file's hash and its time, in the client's order. An empty hash is a missing file.
     /// Returns the accepted hashes and the sorted nodes.
-    fn decide(view: &View, copies: &[(&'static str, &str, u64)]) -> (String, String) {
+    fn decide_path(view: &View, path: &str, copies: &[(&'static str, &str, u64)]) -> (String, String) {
         let mut entries = Entries::new();
         let mut choices = Vec::new();
         for &(name, hash, modified) in copies {
@@ -196,7 +238,7 @@ mod tests {
             choices.push(Choice { name, node: &view.snapshot.fleet.nodes[name], reason: Reason::Capacity });
         }
 
-        let agreement = Agreement::new(view, "p", &entries, &choices);
+        let agreement = Agreement::new(view, "p", path, &entries, &choices);
         agreement.sort(&mut choices);
 
         let hashes: Vec<_> = agreement.accepted.iter().filter_map(|(_, file)| file.sha256.clone()).collect();
@@ -204,11 +246,28 @@ mod tests {
         (hashes.join(" "), nodes.join(" "))
     }
 
-    fn fail(view: &mut View, node: &str, code: u16) {
+    fn fail(view: &mut View, node: &str, lacks_space_for_update: bool) {
         let observation = Arc::make_mut(&mut view.observations).get_mut(node).unwrap();
-        let report = json!({"projects": {"p": {"error": {"code": code}}}});
-        observation.received = Some((view.now, Arc::new(from_value(report).unwrap())));
-        observation.details = Arc::new(from_value(json!({"p": {"has_failed": true}})).unwrap());
+        let details = json!({"p": {"has_failed": true, "lacks_space_for_update": lacks_space_for_update}});
+        observation.details = Arc::new(from_value(details).unwrap());
+    }
+
+    #[test]
+    fn records_order_copies_whose_times_moved_back() {
+        let view = fleet(&["2", "1"], &[("a", "1", 0), ("a2", "3", 0), ("b", "2", 0), ("hub", "4", 0)]);
+        let decided = decide(&view, &[("a", "withdrawn", 9), ("b", "reverted", 2), ("a2", "oldest", 1)]);
+        assert_eq!(decided, ("reverted withdrawn".into(), "b a a2".into()));
+
+        // By time alone, the next update would precede the withdrawn version and follow the reverted one.
+        let decided = decide(&view, &[("a", "withdrawn", 9), ("b", "reverted", 2), ("hub", "next", 5)]);
+        assert_eq!(decided, ("next reverted withdrawn".into(), "hub b a".into()));
+    }
+
+    #[test]
+    fn a_trusted_edge_without_space_is_not_overridden() {
+        let mut view = fleet(&["1"], &[("a", "2", 0), ("hub", "1", 0)]);
+        fail(&mut view, "hub", true);
+        assert_eq!(decide(&view, &[("hub", "old", 1), ("a", "new", 2)]), ("old".into(), "hub a".into()));
     }
 
     #[test]
@@ -243,9 +302,10 @@ mod tests {
         assert_eq!(decide(&view, &[("a", "image", 2), ("b", "", 0)]).0, "image");
 
         let copies = [("b", "old", 1), ("a", "new", 2)];
-        fail(&mut view, "b", 520);
+        fail(&mut view, "b", false);
         assert_eq!(decide(&view, &copies), ("old".into(), "b a".into()));
-        fail(&mut view, "b", NO_SPACE.code.0);
+        fail(&mut view, "b", true);
+        assert_eq!(decide_path(&view, "image.iso", &copies), ("old".into(), "b a".into()));
         assert_eq!(decide(&view, &copies), ("new old".into(), "a b".into()));
     }
 

@@ -14,6 +14,7 @@ mod edges;
 mod errors;
 mod geo;
 mod health;
+mod indexes;
 mod manifests;
 mod metalink;
 mod metrics;

@@ -109,13 +109,13 @@ impl Mirror {
             let stragglers: Vec<_> = pending.values().flatten().copied().collect();
             if !stragglers.is_empty()
                 && view.quorum(&stragglers).is_none()
-                && (!needs_hash || Agreement::new(view, project, &entries, choices).has_accepted())
+                && (!needs_hash || Agreement::new(view, project, path, &entries, choices).has_accepted())
             {
                 deadline = deadline.min(Instant::now() + STRAGGLER_TIMEOUT);
             }
         }
 
-        Agreement::new(view, project, &entries, choices)
+        Agreement::new(view, project, path, &entries, choices)
     }
 
     /// Looks up a file in a manifest, following symbolic links.

@@ -7,12 +7,13 @@
 
 use crate::agreement::Agreement;
 use crate::errors::UNAVAILABLE;
+use crate::indexes;
 use crate::metalink::{self, Sources, Version, file_name};
 use crate::public::{PLAIN_TEXT, Response, respond, text};
 use crate::rotation::{REPORT_OVERDUE_SECS, View};
 use crate::service::Mirror;
 use crate::wire::Origin;
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use http::header::{LINK, LOCATION};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use parking_lot::Mutex;
@@ -135,8 +136,8 @@ impl<'a> Lookup<'a> {
         let outage = choices.is_empty()
             && view.snapshot.hosted.keys().any(|node| view.is_assigned(node, project, path));
 
-        let agreement = self.agreement(format, &choices).await;
-        agreement.sort(&mut choices);
+        let (agreement, index) = self.agreements(format, &choices).await;
+        index.as_ref().unwrap_or(&agreement).sort(&mut choices);
         if format == Format::Metalink {
             // A Metalink links only accepted versions, so the check must begin with those.
             sort_by_version(&mut choices, &agreement);
@@ -160,32 +161,48 @@ impl<'a> Lookup<'a> {
         self.count(render(format, path, &links), best.name, best.reason.as_str())
     }
 
-    /// Reads the manifests if the response depends on them. A mirror list follows the index of its repository.
-    async fn agreement(&self, format: Format, choices: &[Choice<'_>]) -> Agreement<'a> {
+    /// The agreements on the file and on the index of its repository. Reads manifests only if the response needs them.
+    async fn agreements(
+        &self,
+        format: Format,
+        choices: &[Choice<'_>],
+    ) -> (Agreement<'a>, Option<Agreement<'a>>) {
         let Self { mirror, view, project, path, .. } = *self;
         let needs_hash = format == Format::Metalink;
         if choices.is_empty() || !(needs_hash || self.may_differ(choices).await) {
-            return Agreement::default();
+            return (Agreement::default(), None);
         }
 
-        let mut files = Vec::new();
-        if !file_name(path).is_empty() {
-            files.push(path.to_owned());
-        }
-        if format == Format::List {
-            let apt = view.snapshot.fleet.projects[project].apt.as_ref();
-            let suite = apt.and_then(|apt| apt.suites.first()).filter(|_| path.is_empty());
-            files.extend(suite.map(|suite| format!("dists/{suite}/InRelease")));
-            files.push(Path::new(path).join("repodata/repomd.xml").display().to_string());
-        }
-
-        for file in files {
-            let agreement = mirror.agreement(view, project, &file, choices, needs_hash).await;
-            if agreement.is_listed() {
-                return agreement;
+        let file = async {
+            if file_name(path).is_empty() {
+                return Agreement::default();
             }
+            mirror.agreement(view, project, path, choices, needs_hash).await
+        };
+        let paths = self.index_paths(format);
+        let lookups =
+            join_all(paths.iter().map(|index| mirror.agreement(view, project, index, choices, false)));
+
+        // The lookups run concurrently, so that a slow edge delays the request only once.
+        let (file, candidates) = join(file, lookups).await;
+        (file, candidates.into_iter().find(Agreement::is_listed))
+    }
+
+    /// The indexes that may order the edges in place of the file, so that a client gets its metadata from one tree.
+    fn index_paths(&self, format: Format) -> Vec<String> {
+        // A Metalink has the hash of the file itself.
+        if format == Format::Metalink {
+            return Vec::new();
         }
-        Agreement::default()
+
+        let mut paths = indexes::above(self.path);
+        if format == Format::List {
+            let apt = self.view.snapshot.fleet.projects[self.project].apt.as_ref();
+            let suite = apt.and_then(|apt| apt.suites.first()).filter(|_| self.path.is_empty());
+            paths.extend(suite.map(|suite| format!("dists/{suite}/InRelease")));
+            paths.push(Path::new(self.path).join("repodata/repomd.xml").display().to_string());
+        }
+        paths
     }
 
     /// Whether another node may have a better version of the path than the first choice.

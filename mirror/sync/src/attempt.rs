@@ -71,6 +71,7 @@ impl Attempt {
     /// Syncs from the sibling, or else from the upstreams.
     pub fn run(&self, store: &mut Store, sibling: Option<&Sibling>) -> Outcome {
         store.state.pending_deletion = None;
+        store.state.has_found_update = false;
         store.recover()?;
         if store.live.exists() {
             // An adoption finished after the first publication.
@@ -177,11 +178,6 @@ impl Attempt {
                 Err(error) if error.allows_failover() => {
                     tracing::info!(project = self.name, url, %error, "source failed");
                     first_error.get_or_insert(error.context(url));
-                }
-                // The cluster takes this error as proof of an update at the upstream, so no sibling may cause it.
-                Err(error) if error.is(&NO_SPACE) && matches!(source, Source::Fallback(_)) => {
-                    store.discard_downloads()?;
-                    first_error = first_error.map(|first| first.note(error.context(url)));
                 }
                 outcome => return outcome,
             }

@@ -147,8 +147,7 @@ pub(crate) const MASS_DELETION: Page = Page {
     next: "if the deletion is intended, run `stead mirror sync PROJECT --confirm-deletion`",
 };
 
-/// The error of a node that has no space for an update.
-pub const NO_SPACE: Page = Page {
+pub(crate) const NO_SPACE: Page = Page {
     code: Code(527),
     title: "Not enough space for the project",
     meaning: "The disk is full, or the project would exceed the node's disk budget.",

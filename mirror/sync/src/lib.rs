@@ -35,7 +35,7 @@ mod worker;
 
 pub use adopt::{Adopted, adopt};
 pub use directory::DIRECTORY_MARKER;
-pub use error::{Error, NO_SPACE, PAGES};
+pub use error::{Error, PAGES};
 pub use fill::{DOCUMENTS_PATH, document_path};
 pub use manifest::pages::{Entry, Page, Root, hash_of, parse_page};
 pub use process::ProcessGroup;

@@ -77,6 +77,7 @@ impl Status {
         });
         self.details.content_time = tree.content_time;
         self.details.paths = tree.reach.paths.into_iter().collect();
+        self.details.lacks_space_for_update = state.has_found_update && state.lacks_space();
         self.details.warnings.clone_from(&state.warnings);
         self.reserved = tree.bytes;
         self.stored = ProjectReport {

@@ -12,6 +12,7 @@
 //!
 //! The trees share their files through hard links.
 
+use crate::error::NO_SPACE;
 use crate::manifest::{is_absent, parents};
 use crate::published::Published;
 use crate::quiet::Quiet;
@@ -120,6 +121,16 @@ pub struct State {
     pub has_unverified_files: bool,
     /// Whether some hashes come from files that were already on disk. Such a manifest is no vote.
     pub has_adopted_files: bool,
+    /// Whether the last sync found that the upstream differs from the published tree.
+    #[serde(skip)]
+    pub has_found_update: bool,
+}
+
+impl State {
+    /// Whether the last sync failed for lack of space.
+    pub fn lacks_space(&self) -> bool {
+        self.error.as_ref().is_some_and(|error| error.code == NO_SPACE.code.0)
+    }
 }
 
 pub struct Store {

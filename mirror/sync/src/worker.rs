@@ -2,7 +2,7 @@
 
 use crate::attempt::{Attempt, settings_hash};
 use crate::directory::has_entries;
-use crate::error::{Error, LOCAL, NO_SPACE, Result};
+use crate::error::{Error, LOCAL, Result};
 use crate::status::Status;
 use crate::store::{Store, adopted};
 use crate::supervisor::Shared;
@@ -267,7 +267,7 @@ impl Worker {
             return now;
         }
         // Each attempt downloads the discarded files again, so retry early only once, after space is reclaimed.
-        let lacks_space = state.error.as_ref().is_some_and(|error| error.code == NO_SPACE.code.0);
+        let lacks_space = state.lacks_space();
         let failures =
             if (lacks_space && self.failures > 1) || (self.is_partial && self.failures > PARTIAL_RETRIES) {
                 0

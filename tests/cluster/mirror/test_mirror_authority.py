@@ -1,10 +1,13 @@
 """The cluster's record of manifests, and read access for operators. Only `MockEdge` is not a real edge."""
 
 import contextlib
+import email.utils
 import hashlib
 import http.server
 import json
 import os
+import re
+import shutil
 import subprocess
 import threading
 import time
@@ -57,6 +60,20 @@ def redirected(fleet, path):
 
 def sha256(content):
     return hashlib.sha256(content).hexdigest()
+
+
+@contextlib.contextmanager
+def small_disk(directory):
+    directory.mkdir()
+    run("mount", "-t", "tmpfs", "-o", "size=12m,mode=700", "tmpfs", directory)
+    try:
+        yield
+    finally:
+        run("umount", "--lazy", directory)
+
+
+def lacks_space_for_update(node, name):
+    return node.json("mirror", "status")["details"][name]["demo"]["lacks_space_for_update"]
 
 
 class MockEdge:
@@ -265,6 +282,113 @@ def test_dnf_gets_the_update_of_one_edge_once_the_other_is_out_of_space(mirror, 
             config.write_text(f"[main]\nreposdir={tmp_path}\n[demo]\nname=demo\nproxy=\n{kind}={base}/{kind}/demo/{path}\n")
             run("dnf", "-c", config, "--installroot", tmp_path / kind, "--releasever", "1", "makecache")
             assert [file.read_bytes() for file in (tmp_path / kind).rglob("repomd.xml")] == [new]
+
+
+def test_a_revert_to_an_older_file_becomes_current(mirror, tmp_path):
+    # Without a newer file, the edges would refuse the revert as a rollback of the whole project.
+    mirror.upstream.write("dir/other", "newer")
+    with Fleet(mirror, tmp_path, {"a": "", "b": "prefixes = '127.0.0.0/8'", "c": ""}) as fleet:
+        mirror.sync()
+        wait_states(mirror.node, a="confirmed", b="confirmed", c="confirmed")
+        mirror.upstream.write("dir/file", "reverted")
+        os.utime(mirror.upstream.root / "dir/file", (time.time() - 86400,) * 2)
+        for name in "bc":
+            mirror.sync("--node", name)
+
+        wait_states(mirror.node, b="confirmed", c="confirmed")
+        assert (redirected(fleet, "dir/file"), linked(fleet, "dir/file")) == ("b", "bc")
+        assert hashes(mirror.node, "dir/file") == {sha256(b"reverted")}
+
+
+def test_redirects_take_all_indexes_of_a_suite_from_one_tree(mirror, tmp_path):
+    key = SigningKey(tmp_path / "key")
+    repository = AptRepository(mirror.upstream.root, key)
+    repository.publish()
+    fleet = Fleet(mirror, tmp_path, {"a": "prefixes = '127.0.0.0/8'", "b": "", "c": ""})
+    mirror.configure_apt(key, fleet.tables)
+
+    with fleet:
+        mirror.sync()
+        wait_rotation(mirror.node, "demo", "abc")
+        repository.publish(1)
+        mirror.sync("--node", "b")
+
+        # The suite is signed again, so b and c agree on Packages but not on InRelease.
+        date = email.utils.formatdate(repository.date + 60, usegmt=True)
+        release = re.sub("Date: .*", f"Date: {date}", (mirror.upstream.root / "dists/stable/Release").read_text())
+        mirror.upstream.write("dists/stable/Release", release)
+        mirror.upstream.write("dists/stable/Release.gpg", key.gpg("--armor", "--detach-sign", input=release))
+        mirror.upstream.write("dists/stable/InRelease", key.gpg("--clearsign", input=release))
+        mirror.sync("--node", "c")
+
+        for path in ("InRelease", "main/binary-amd64/Packages.xz"):
+            assert redirected(fleet, f"dists/stable/{path}") == "a"
+        apt = AptClient(tmp_path / "apt", mirror.url, key)
+        with open(tmp_path / "apt/apt.conf", "a") as config:
+            config.write('Acquire::By-Hash "no";\n')
+        apt.update()
+
+
+@pytest.mark.parametrize("is_trusted", [False, True])
+def test_a_full_edge_yields_only_for_indexes_and_only_if_it_is_untrusted(mirror, tmp_path, is_trusted):
+    root, index = mirror.upstream.root, "dir/repodata/repomd.xml"
+    layouts.rpm(root / "dir", "a", age=500)
+    full = f"trusted = {json.dumps(is_trusted)}\nprefixes = '127.0.0.0/8'\ndisk = '1 MB'"
+
+    with Fleet(mirror, tmp_path, {"a": full, "b": ""}) as fleet:
+        mirror.sync()
+        wait_states(mirror.node, a="confirmed", b="confirmed")
+        layouts.rpm(root / "dir", "ab")
+        mirror.upstream.write("dir/file", "only b has this")
+        mirror.upstream.write("image", os.urandom(2 << 20))
+        mirror.sync("--node", "b", "--full")
+
+        assert "STEAD-0527" in mirror.sync("--node", "a", check=False).stderr
+        wait_for(lambda: lacks_space_for_update(mirror.node, "a"))
+        assert (redirected(fleet, "dir/file"), hashes(mirror.node, "dir/file")) == ("a", {sha256(b"first")})
+        assert redirected(fleet, index) == linked(fleet, index) == ("a" if is_trusted else "b")
+
+
+@pytest.mark.parametrize("settings", ["", "freshness.file = 'dir/file'"])
+def test_a_disk_that_is_already_full_proves_no_update(mirror, tmp_path, settings):
+    root, index = mirror.upstream.root, "dir/repodata/repomd.xml"
+    layouts.rpm(root / "dir", "a", age=500)
+    old = (root / index).read_bytes()
+
+    with small_disk(tmp_path / "a"), Fleet(mirror, tmp_path, {"a": "", "b": ""}, settings):
+        mirror.sync()
+        wait_states(mirror.node, a="confirmed", b="confirmed")
+        layouts.rpm(root / "dir", "ab")
+        mirror.sync("--node", "b", "--full")
+
+        mirror.upstream.hang()
+        (tmp_path / "a/ballast").write_bytes(bytes(shutil.disk_usage(tmp_path / "a").free - (48 << 10)))
+        assert "STEAD-0527" in mirror.sync("--node", "a", check=False).stderr
+        assert not lacks_space_for_update(mirror.node, "a")
+        assert hashes(mirror.node, index) == {sha256(old)}
+
+
+def test_a_fallback_copy_reclaims_space_and_reports_its_lack(mirror, tmp_path):
+    upstream, nodes = mirror.upstream, {"a": "trusted = true", "b": ""}
+    upstream.write("TIME", "1700000000")
+
+    def update_without_upstream(mebibytes):
+        upstream.write("new.iso", os.urandom(mebibytes << 20))
+        upstream.write("TIME", str(1700000000 + mebibytes))
+        upstream.configure("pre-xfer exec = true")
+        mirror.sync("--node", "a")
+        upstream.configure("pre-xfer exec = false")
+        return mirror.sync("--node", "b", "--full", check=False)
+
+    with small_disk(tmp_path / "b"), Fleet(mirror, tmp_path, nodes, "freshness.file = 'TIME'") as fleet:
+        mirror.sync()
+        (tmp_path / "b/work/demo/source/.new.iso.a1B2c3").write_bytes(bytes(3 << 20))
+        done = update_without_upstream(10)
+        assert (fleet.tree("b") / "new.iso").exists(), done.stderr
+
+        # This code limits the early retries, each of which would download the update again.
+        assert "STEAD-0527" in update_without_upstream(14).stderr
+        assert not lacks_space_for_update(mirror.node, "b")
 
 
 def test_an_edge_that_withholds_its_manifest_barely_delays_requests(mirror, tmp_path):

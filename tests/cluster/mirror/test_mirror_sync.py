@@ -222,9 +222,24 @@ def test_an_upstream_that_pauses_within_its_update_is_scanned_again(cluster, ups
     wait_for(lambda: mirror.sync() and (mirror.tree / "rest").exists(), 60)
 
 
+def test_a_scan_follows_a_first_sync_whose_file_list_was_ahead(mirror, upstream):
+    upstream.write("late", "content")
+    layouts.file_list(upstream.root)
+    late = (upstream.root / "late").rename(upstream.directory / "late")
+    mirror.configure("freshness.file = 'fullfiletimelist-demo'")
+    mirror.sync()
+
+    late.rename(upstream.root / "late")
+    upstream.write("other", "")
+    layouts.file_list(upstream.root)
+    mirror.sync()
+    assert contents(mirror.tree) == contents(upstream.root)
+
+
 def test_a_file_that_follows_its_file_list_is_fetched_without_a_scan(mirror, upstream):
     layouts.file_list(upstream.root)
     mirror.configure("freshness.file = 'fullfiletimelist-demo'")
+    mirror.sync()
     mirror.sync()
 
     # Neither a size nor a checksum reveals that the upstream still has the old version.

@@ -85,27 +85,44 @@ impl<'a> Update<'a> {
         let is_full = changes.is_none();
 
         let before = trees.source.clone();
+        let checked_bytes = update.downloaded_bytes();
         let transferred = match has_changes {
             Ok(_) => update.transfer(store, &mut trees, changes),
             Err(error) => trees.check_published(store, attempt).and(Err(error)),
         };
+        store.state.has_found_update |= update.has_found_update(store, checked_bytes);
+
         let outcome = transferred.and_then(|()| update.publish(store, &mut trees));
         store.state.has_whole_seconds |= update.rsync.has_whole_seconds;
 
         // Even after a failure, the hashes are worth keeping.
         let saved = trees.save(store).inspect_err(|error| tracing::warn!(%error, "cannot save the manifest"));
         if outcome.is_ok() {
+            let knows_changes = requested.is_some();
             store.state.awaited_files =
                 update.awaited_files(requested.unwrap_or_default(), &before, &trees.source)?;
             store.state.quiet = quiet.map(|quiet| update.record_result(quiet, is_full));
             store.state.checkpoint = saved.ok();
-            update.finish(store, is_full)?;
+            update.finish(store, is_full, knows_changes)?;
         }
         outcome
     }
 
     fn marker(&self) -> Option<u64> {
         self.suites.as_ref().map_or(self.stamps.marker, Suites::marker)
+    }
+
+    fn downloaded_bytes(&self) -> u64 {
+        self.attempt.shared.add_progress(&self.attempt.name, 0)
+    }
+
+    /// Whether the upstream has a new marker, or began to send a file after the `checked_bytes` of the check.
+    ///
+    /// A lack of space proves neither, because a disk that is already full stops every transfer at its start.
+    fn has_found_update(&self, store: &Store, checked_bytes: u64) -> bool {
+        let published = store.state.tree.as_ref().and_then(|tree| tree.marker);
+        let has_new_marker = self.marker().zip(published).is_some_and(|(new, old)| new != old);
+        matches!(self.source, Source::Upstream) && (has_new_marker || self.downloaded_bytes() > checked_bytes)
     }
 
     /// The record of the earlier syncs under the source's marker, or a new one.
@@ -232,13 +249,16 @@ impl<'a> Update<'a> {
         Some(changes)
     }
 
-    fn finish(&self, store: &mut Store, is_full: bool) -> Result {
+    fn finish(&self, store: &mut Store, is_full: bool, knows_changes: bool) -> Result {
         let is_upstream = matches!(self.source, Source::Upstream);
-        if is_full {
-            store.state.full_sync_at = if is_upstream { self.attempt.shared.now() } else { 0 };
-        }
-        // If files vanished during a complete transfer, the next one must be complete too.
         let list = self.stamps.file.as_ref().filter(|file| FileChanges::is_file_list(file));
+        if is_full {
+            // The list may be ahead of its files. Without an earlier list to name those, only another scan finds them.
+            let needs_scan = !is_upstream || (list.is_some() && !knows_changes);
+            store.state.full_sync_at = if needs_scan { 0 } else { self.attempt.shared.now() };
+        }
+
+        // If files vanished during a complete transfer, the next one must be complete too.
         if let Some(list) = list.filter(|_| is_upstream && !(is_full && self.rsync.has_changed)) {
             remove(&store.file_list())?;
             fs::hard_link(self.stamps.directory.join(list), store.file_list())?;
