@@ -64,6 +64,11 @@ fn from_zone<'a>(zone: &'a Zone, query: &Query, client: IpAddr, server: IpAddr) 
         Lookup::Override(_) | Lookup::Outside => return None,
     };
 
+    // This node was removed. A failure, unlike an empty answer, makes the client ask its next server.
+    if !zone.own().is_online {
+        return Some(Reply::new(RCODE::ServerFailure));
+    }
+
     let location = Location::of_client(&zone.members, zone.own(), client.to_canonical(), server);
     let resolved = found.and_then(|found| zone.resolve(found, &location));
 

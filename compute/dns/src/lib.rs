@@ -78,6 +78,11 @@ impl Module for DnsModule {
             |server, report::DnsReport| async move { Ok(report::Report::of(&server).await) },
         );
 
+        host.handle(
+            &server,
+            |server, report::DnsReportOf(id)| async move { members::relay(&server, &id).await },
+        );
+
         let offering = server.clone();
         host.offer_roles(move || {
             let is_held = offering.findings.lock().claims.contains_key(report::CONSOLE);

@@ -2,7 +2,7 @@
 
 use crate::Server;
 use crate::machine::Machine;
-use crate::report::{DnsReport, Report};
+use crate::report::{DnsReport, DnsReportOf, Report};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -58,9 +58,18 @@ fn addresses(status: &MemberStatus) -> impl Iterator<Item = IpAddr> + '_ {
     status.addresses.iter().filter_map(|address| Some(address.parse::<SocketAddr>().ok()?.ip()))
 }
 
-/// `probe` has the addresses of all other members, if the route to this one is due for a probe.
-async fn request(server: &Server, id: NodeId, probe: Option<Vec<IpAddr>>) -> Response {
-    let report = server.host.request(&id, &DnsReport, TIMEOUT).await.map(Report::upcast);
+/// Requests a member's report for another member, which cannot reach it.
+pub async fn relay(server: &Server, id: &NodeId) -> Result<Report, String> {
+    let report = server.host.request(id, &DnsReport, TIMEOUT / 2).await;
+    report.map(Report::upcast).map_err(|error| error.to_string())
+}
+
+/// `probe` has the addresses of all other members, if the route to this one is due for a probe. The member `via` is
+/// asked as well, so that one broken link does not make the nodes give different answers.
+async fn request(server: &Server, id: NodeId, via: Option<NodeId>, probe: Option<Vec<IpAddr>>) -> Response {
+    let relayed = async { server.host.request(via.as_ref()?, &DnsReportOf(id.clone()), TIMEOUT).await.ok() };
+    let (direct, relayed) = tokio::join!(server.host.request(&id, &DnsReport, TIMEOUT), relayed);
+    let report = direct.map(Report::upcast).or_else(|error| relayed.ok_or(error));
 
     // Two sites can use the same private network, and then another member could answer at this one's address.
     let target = report.as_ref().ok().zip(probe).and_then(|(report, others)| {
@@ -111,6 +120,10 @@ impl<'a> Members<'a> {
         self.entries.retain(|id, _| ids.contains(id));
 
         let site = self.site_of(own, &statuses);
+        let responds =
+            |(id, entry): &(&NodeId, &Entry)| *id != own && entry.report.is_some() && entry.misses == 0;
+        let relay = self.entries.iter().find(responds).map(|(id, _)| id.clone());
+
         for id in ids {
             let entry = self.entries.entry(id.clone()).or_default();
             if std::mem::replace(&mut entry.is_pending, true) {
@@ -121,7 +134,8 @@ impl<'a> Members<'a> {
                 !site.contains(&id) && entry.probed.is_none_or(|time| time.elapsed() >= PROBE_INTERVAL);
             let others = statuses.iter().filter(|status| status.node != id).flat_map(addresses);
             let probe: Option<Vec<IpAddr>> = is_due.then(|| others.collect());
-            self.pending.push(Box::pin(request(self.server, id, probe)));
+            let via = relay.clone().filter(|_| entry.misses > 0);
+            self.pending.push(Box::pin(request(self.server, id, via, probe)));
         }
     }
 
@@ -168,7 +182,10 @@ impl<'a> Members<'a> {
             members.push(Member {
                 id: id.clone(),
                 name: host.cluster().display_name(id),
-                is_online: entry.report.is_some() && entry.misses < MAX_MISSES,
+                // A removed node serves nothing, and has no news of the members.
+                is_online: entry.report.is_some()
+                    && entry.misses < MAX_MISSES
+                    && !host.cluster().is_removed(),
                 site: self.site_of(id, &statuses),
                 report,
             });

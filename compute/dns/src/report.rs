@@ -20,6 +20,8 @@ const LOCAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 stead_module::requests! {
     pub DnsReport -> Report;
+    /// Returns the report of another member.
+    pub DnsReportOf(NodeId) -> Report;
     /// The `smb` module of this node handles it. The response is its mDNS host name, and the address that Samba
     /// listens on while it runs here.
     SmbServer -> (Option<String>, Option<IpAddr>);

@@ -64,8 +64,7 @@ fn print_roles(roles: &[wire::ClusterRole]) {
     }
     table.print();
 
-    // Limits matter only for a service that cannot move.
-    for role in roles.iter().filter(|role| role.standby.is_empty()) {
+    for role in roles {
         role.limits.iter().for_each(|limit| output::line(format!("{}: {limit}", role.name)));
     }
 }

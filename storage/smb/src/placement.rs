@@ -6,7 +6,7 @@ use crate::config::Global;
 use crate::settings::{Floating, Settings};
 use crate::{NAME, samba, shares, unavailable};
 use parking_lot::Mutex;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_event::NodeId;
@@ -52,6 +52,8 @@ struct Needs {
     host: Host,
     /// The time of the last of several failures in a row.
     failed: Mutex<Option<Instant>>,
+    /// The reason why Samba could not listen on its port.
+    port_problem: Mutex<Option<String>>,
 }
 
 /// The member that `smb.node` names.
@@ -90,6 +92,9 @@ impl Needs {
         if let Err(failure) = samba::check_machine() {
             role = role.limit(Fit::Unable, failure.message);
         }
+        if let Some(problem) = self.port_problem.lock().clone() {
+            role = role.limit(Fit::Unable, problem);
+        }
         if self.failed.lock().is_some_and(|failed| failed.elapsed() < QUARANTINE) {
             role = role.limit(Fit::LastResort, "Samba has failed on it repeatedly");
         }
@@ -106,7 +111,8 @@ impl Needs {
 
 impl Placement {
     pub fn start(host: &Host) -> Self {
-        let needs = Arc::new(Needs { host: host.clone(), failed: Mutex::default() });
+        let needs =
+            Arc::new(Needs { host: host.clone(), failed: Mutex::default(), port_problem: Mutex::default() });
 
         let floating = needs.clone();
         host.offer_roles(move || Vec::from_iter(floating.floating_address().and_then(|_| floating.role())));
@@ -120,6 +126,19 @@ impl Placement {
     /// Applies a change of the shares or the settings at once.
     pub async fn refresh(&self) {
         self.lease.refresh().await;
+    }
+
+    /// Fails if another program listens on the server's port. Call it while Samba is not running.
+    pub fn check_port(&self, address: SocketAddr) -> Result<(), Failure> {
+        let problem = crate::reserve(address).err().map(|error| format!("SMB cannot use {address}: {error}"));
+        self.needs.port_problem.lock().clone_from(&problem);
+
+        match problem {
+            Some(problem) => {
+                Err(unavailable(problem).next("stop the program that `sudo ss -ltnp` shows for that port"))
+            }
+            None => Ok(()),
+        }
     }
 
     /// Lets another node take over.

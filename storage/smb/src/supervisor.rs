@@ -118,6 +118,7 @@ impl Supervisor {
         let (host, global) = (&self.server.host, Global::read(&self.server)?);
         if self.running.is_none() {
             samba::check_machine()?;
+            self.server.placement.check_port(global.listen)?;
         }
         let shares = shares::all(host)?;
         if shares.is_empty() {

@@ -99,6 +99,28 @@ def test_the_name_survives_failover_and_the_loss_of_the_quorum(hosts):
     wait_for(lambda: one.json("dns", "list")["servers"] == [f"{FIRST}:53"])
 
 
+def test_a_broken_link_and_a_removed_node_do_not_split_the_name(hosts):
+    hosts.settings = f'[cluster]\nname = "home.local"\n{UPSTREAM}'
+    one, two, three = (add(hosts, label) for label in ("one", "two", "three"))
+    hosts.settle()
+    wait_for_answer(address(two), "home.local", FIRST)
+
+    # The second node learns of the first through the third.
+    for node in (one, two):
+        node.host.isolate()
+    wait_for(lambda: any(check["name"] == "connections" and check["verdict"] != "ok" for check in three.health_checks()))
+    assert [dig(address(node), "home.local").data for node in hosts.nodes] == [[FIRST]] * 3
+    for node in (one, two):
+        node.host.isolate(False)
+
+    hosts.settle()
+    two.run("node", "drain", "one")
+    wait_for(lambda: two.run("node", "remove", "one", "--yes", check=False).returncode == 0)
+    wait_for(lambda: dig(FIRST, "home.local").status == "SERVFAIL")
+    (successor,) = wait_for(lambda: set(dig(address(two), "home.local").data) - {FIRST})
+    wait_for_mdns({"home.local": [successor]})
+
+
 def test_the_name_of_the_smb_server_leads_to_that_server(hosts):
     hosts.settings = f'[cluster]\nname = "stead.local"\n[smb]\nnode = "two"\n{UPSTREAM}'
     first, second = (at_lan_address(add(hosts, label, "--enable", "smb")) for label in ("stead", "two"))

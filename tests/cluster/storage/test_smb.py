@@ -22,7 +22,7 @@ from lab import NET
 from nodes import wait_for
 from prerequisites import require_fuse, without_programs
 from shares import keys, mounted
-from smb import SETTINGS, Smb, descendants, is_running, user
+from smb import SETTINGS, Smb, descendants, is_running, port_of, user
 
 
 def share(cluster):
@@ -471,6 +471,20 @@ def test_can_lose_names_a_server_that_cannot_move(cluster):
     stopped = {loss["ids"][0]: [role["name"] for role in loss["stops"]] for loss in losses if loss["stops"]}
     assert stopped == {server.status()["node"]: ["SMB"]}
     assert "available, except SMB" in server.run("cluster", "can-lose").stdout
+
+
+def test_a_node_whose_port_is_taken_is_no_standby(cluster):
+    server = share(cluster)
+    other = cluster.add("--name", "other")
+
+    def standby():
+        return [role["standby"] for role in server.status()["roles"] if role["name"] == "SMB"]
+
+    wait_for(lambda: standby() == [["other"]])
+    with socket.create_server(("127.0.0.1", port_of(other))):
+        wait_for(lambda: standby() == [[]])
+        assert "other: SMB cannot use" in server.run("cluster", "status").stdout
+    wait_for(lambda: standby() == [["other"]])
 
 
 @pytest.fixture

@@ -19,7 +19,9 @@ def test_members_of_both_releases_ask_each_other(cluster, monkeypatch):
 
     def connect():
         wait_for(lambda: server.run("smb", "add", "box", check=False).returncode == 0)
-        return smb2.Connection(port_of(server), login)
+        # The server may move while its node restarts.
+        (holder,) = wait_for(lambda: [node for node in cluster.nodes if node.json("smb", "list")["serving"]])
+        return smb2.Connection(port_of(holder), login)
 
     def refusal(node, key):
         return s3_code(node.s3().put_object, Bucket="box", Key=key, Body=b"refused")
