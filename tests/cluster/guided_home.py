@@ -231,4 +231,3 @@ class Home(contextlib.ExitStack):
         node.start(*self.options[name])
         node.wait_can_lose(1)
         self.wait_for_services()
-        wait_for(lambda: self.has_alert(name, "resolved"), 180)

@@ -70,7 +70,7 @@ impl Read for Limited {
 }
 
 enum Source {
-    Csv(csv::Reader<StrictQuotes<BufReader<Limited>>>),
+    Csv(Box<csv::Reader<StrictQuotes<BufReader<Limited>>>>),
     Json(Objects<BufReader<Limited>>),
 }
 
@@ -201,13 +201,13 @@ impl TableFile {
         let text = BufReader::new(Limited(Box::new(text), row_bytes.clone()));
         let source = match is_json {
             true => Source::Json(Objects::new(text)),
-            false => Source::Csv(
+            false => Source::Csv(Box::new(
                 csv::ReaderBuilder::new()
                     .delimiter(delimiter)
                     .has_headers(false)
                     .flexible(true)
                     .from_reader(StrictQuotes::new(text, delimiter, is_padded)),
-            ),
+            )),
         };
 
         let mut file = Self {

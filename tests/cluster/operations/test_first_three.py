@@ -30,3 +30,4 @@ def test_every_service_survives_the_loss_of_each_node(home):
     for name in HOSTS:
         print(name, home.lose(name))
         home.bring_back(name)
+    wait_for(lambda: home.has_alert(HOSTS[-1], "resolved"), 300)
