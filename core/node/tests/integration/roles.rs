@@ -1,5 +1,6 @@
 //! Placing roles in a cluster of three.
 
+use parking_lot::Mutex;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,23 +20,33 @@ stead_node::module::events! {
     "claimed" Claimed { node: String }
 }
 
-/// The number of nodes that act in the role, now and at most.
+/// The nodes that act in the role now, and their highest number so far.
 #[derive(Default)]
 struct Holders {
-    now: AtomicUsize,
+    now: Mutex<Vec<&'static str>>,
     most: AtomicUsize,
 }
 
-struct Active(Arc<Holders>);
+struct Active(Arc<Holders>, &'static str);
+
+impl Active {
+    fn begin(holders: &Arc<Holders>, name: &'static str) -> Self {
+        let mut now = holders.now.lock();
+        now.push(name);
+        holders.most.fetch_max(now.len(), Ordering::SeqCst);
+        Self(holders.clone(), name)
+    }
+}
 
 impl Drop for Active {
     fn drop(&mut self) {
-        self.0.now.fetch_sub(1, Ordering::SeqCst);
+        self.0.now.lock().retain(|name| *name != self.1);
     }
 }
 
 /// Holds a leased role that needs a directory.
 struct Printer {
+    node: &'static str,
     directory: PathBuf,
     holders: Arc<Holders>,
 }
@@ -60,11 +71,11 @@ impl Module for Printer {
             host.lease_role(terms, move || Some(Role::new(NAME).needs(Need::Directory(directory.clone()))));
 
         let holders = self.holders.clone();
+        let node = self.node;
         host.spawn(NAME, async move {
             loop {
                 if let Ok(tenure) = lease.tenure() {
-                    holders.most.fetch_max(holders.now.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
-                    let _active = Active(holders.clone());
+                    let _active = Active::begin(&holders, node);
                     while !tenure.remaining().is_zero() {
                         sleep(POLL).await;
                     }
@@ -76,7 +87,7 @@ impl Module for Printer {
     }
 }
 
-/// Waits until a node acts in the role, and these are its holder and the failures that stop it.
+/// Waits until `holder` acts in the role and is reported, and only the failures in `fatal` stop it.
 async fn expect(node: &TestNode, holders: &Holders, holder: &str, fatal: &[&str]) {
     let poll = async {
         loop {
@@ -85,7 +96,7 @@ async fn expect(node: &TestNode, holders: &Holders, holder: &str, fatal: &[&str]
             let stopping = Vec::from_iter(stopping.map(|loss| loss.name.as_str()));
             let found = cluster.roles.first().and_then(|role| role.holder.as_deref());
 
-            let is_active = holders.now.load(Ordering::SeqCst) == 1;
+            let is_active = *holders.now.lock() == [holder];
             if is_active && cluster.voters.len() == 3 && found == Some(holder) && stopping == fatal {
                 return;
             }
@@ -101,7 +112,7 @@ async fn a_leased_role_follows_its_needs_and_never_has_two_holders() {
     let holders = Arc::<Holders>::default();
     let disk = |name: &str| disks.path().join(name);
     let named = |name: &'static str| {
-        let printer = Printer { directory: disk(name), holders: holders.clone() };
+        let printer = Printer { node: name, directory: disk(name), holders: holders.clone() };
         move |builder: Builder| builder.name(name).module(printer)
     };
 
