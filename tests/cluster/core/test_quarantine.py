@@ -143,7 +143,8 @@ def test_a_diverged_minority_stops_keeps_its_data_and_is_replaced(three):
     assert stored_files(minority) == files
     assert get(minority, "original").stdout == "original"
     assert get(minority, "forked").returncode == 1
-    assert "hashes of log main differ" in alarm(minority)
+    # Only the longer of two logs can compare hashes, so the evidence depends on which member compares first.
+    assert any(evidence in alarm(minority) for evidence in ("hashes of log main differ", "committed Raft entries differ"))
     for node in majority:
         assert "diverged" in alarm(node)
         write(node, "later")
