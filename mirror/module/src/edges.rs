@@ -242,7 +242,7 @@ impl Mirror {
             return Reply::Revoked;
         }
 
-        // A removed edge keeps its key and goes on polling, so it serves again as soon as it is added back.
+        // A removed edge keeps its key and continues to poll, so it resumes service when it is added again.
         let is_listed = view.snapshot.fleet.nodes.contains_key(&request.node);
         let assignment = view.snapshot.assignment(&request.node).filter(|_| is_listed);
         let mut assignment = assignment.unwrap_or_else(|| Assignment::removed(&request.node));

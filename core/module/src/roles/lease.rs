@@ -118,7 +118,7 @@ impl Host {
 impl Lease {
     /// Returns the right to act, if this node holds the role now.
     pub fn tenure(self: &Arc<Self>) -> Result<Tenure, Standby> {
-        // The count rises first, so that no member is told in between that this node has stopped.
+        // Increment the count before checking the lease, so that a concurrent offer cannot report this node as stopped.
         let tenure = Tenure { lease: self.clone(), _count: self.tenures.clone() };
         match self.remaining().is_zero() {
             true => Err(self.state.lock().standby.clone()),
